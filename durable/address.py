@@ -11,7 +11,7 @@ DATAGRAM_BYTES_MAX = 1_280 - 40 - 8
 
 
 class NodeAddress(Struct, frozen=True, order=True, array_like=True):
-    """Where a member listens: the same port number for datagrams and streams.
+    """The host and port on which a node listens. The node uses the same port number for UDP and TCP.
 
     >>> from durable.cluster import NodeAddress
     >>> str(NodeAddress("10.0.0.7", 7800)), str(NodeAddress.parse("[::1]:7801"))
@@ -19,11 +19,13 @@ class NodeAddress(Struct, frozen=True, order=True, array_like=True):
     """
 
     host: Annotated[str, Meta(min_length=1, max_length=255)]
+    """The node's host name or IP address."""
     port: Annotated[int, Meta(ge=0, le=65535)] = 7800
+    """The port on which the node listens, for both UDP and TCP."""
 
     @classmethod
     def parse(cls, text: str) -> NodeAddress:
-        """Read an address. Raises `ValueError` if it is malformed.
+        """Return the address that a text such as "10.0.0.7:7800" stands for. Raises `ValueError` if it is malformed.
 
         Args:
             text: ``host:port`` or ``[ipv6]:port``.

@@ -52,7 +52,8 @@ _W3C = TraceContextTextMapPropagator()
 
 
 class Tracing(Observer):
-    """Makes a span for each submit, attempt and end. Spans hold names, ids and errors, but no inputs or results.
+    """An observer for `NodeConfig.observer` that makes an OpenTelemetry span for each submit, each attempt of a function, and each
+    end of an execution. Spans hold names, ids and errors, but no inputs or results.
 
     Args:
         tracer_provider: makes the spans; by default, the global provider.

@@ -57,7 +57,9 @@ class Fragment:
     """A piece of a page. A notebook displays its `html`, and ``str()`` gives its `text`."""
 
     html: str
+    """The fragment as HTML, which a notebook or a page displays."""
     text: str
+    """The fragment as plain text, which ``str()`` returns."""
 
     def __repr__(self) -> str:
         return self.text

@@ -18,7 +18,7 @@ NOT_XML = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
 
 
 class Markup(str):
-    """A string that goes into a page unchanged."""
+    """A string of HTML that goes into a page as it is, without being escaped."""
 
     __slots__ = ()
 
@@ -27,7 +27,8 @@ class Markup(str):
 
 
 def tag(name: str, *inner: object, **attributes: object) -> Markup:
-    """One element. ``class_`` is the attribute `class`, ``aria_label`` is `aria-label`; an attribute that is None is left out."""
+    """Return the markup of one HTML or SVG element, with the tag ``name`` and the children ``inner``. Keywords become attributes:
+    ``class_`` gives ``class``, and ``aria_label`` gives ``aria-label``. An attribute that is None is left out."""
     attributes_html = ""
     for keyword, value in attributes.items():
         if value is not None:

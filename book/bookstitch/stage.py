@@ -34,54 +34,69 @@ NEXT_MAX_MS = 10_000
 
 
 class Button(NamedTuple):
-    """One thing that the reader can do. ``do`` is given to `Figure.do`: a lower-case letter, then letters, digits and hyphens."""
+    """A button of a live figure. Return it from `Figure.buttons`."""
 
     do: str
+    """The name of the action that `Figure.do` gets when the button is pressed: a lower-case letter, then letters, digits and
+    hyphens."""
     label: str
-    key: str = ""  # presses it while the figure has the focus
-    look: str = ""  # "danger" for a button that breaks something
+    """The text on the button."""
+    key: str = ""
+    """The keyboard key that presses the button while the figure has the focus; empty for none."""
+    look: str = ""
+    """The button's style: "danger" for a button that breaks something, or empty for an ordinary one."""
     enabled: bool = True
+    """Whether the reader can press the button now."""
 
 
 class Goal(NamedTuple):
-    """A challenge for the reader. It is ticked off once ``reached``, and only then shows ``why``."""
+    """A challenge that a live figure sets the reader. The page ticks it off when ``reached`` is true, and only then shows the
+    explanation in ``why``."""
 
     name: str
+    """A short name that tells this goal from the figure's other goals."""
     words: str
+    """The text of the challenge, as the reader sees it."""
     reached: bool
+    """Whether the reader has reached the goal."""
     why: str = ""
+    """The explanation that the page shows once the goal is reached."""
 
 
 class Figure:
-    """A small world that is determined by a seed, and its picture."""
+    """The base class of a live figure: a small simulation that the reader can steer, and its picture. The same ``seed`` and the
+    same actions must give the same result."""
 
     def __init__(self, seed: int) -> None:
         self.seed = seed
 
     def advance(self, to_ms: int) -> None:
-        """Let time pass up to that moment, which is never earlier than the last one."""
+        """Advance the figure's simulation to the time ``to_ms``, in milliseconds from its start. That time never goes backwards."""
 
     def do(self, what: str) -> None:
-        """Handle a press on a button, or on an element of the picture with this ``data-do``. Ignore actions that make no sense."""
+        """Handle the reader's press on a button, or on a part of the picture. ``what`` is that button's `Button.do`, or that part's
+        ``data-do`` attribute. Ignore actions that make no sense."""
 
     def picture(self) -> str:
-        """Return markup that is both HTML and XML, such as `bookstitch.markup.tag` makes. Moving elements have a ``data-key``."""
+        """Return the figure's current picture, as markup that is valid both as HTML and as XML, such as `bookstitch.markup.tag`
+        makes. Give each element that moves a ``data-key`` attribute, which identifies it from one picture to the next."""
         raise NotImplementedError
 
     def said(self) -> str:
-        """Say what happens and what it means, in a sentence or two, as text."""
+        """Return the figure's current caption: a sentence or two of plain text that say what is happening, and what it means."""
         return ""
 
     def buttons(self) -> list[Button]:
-        """Return what the reader can press now."""
+        """Return the buttons that the figure shows now."""
         return []
 
     def goals(self) -> list[Goal]:
-        """Return all goals, right from the start. Once reached, a goal stays reached."""
+        """Return the challenges that the figure sets the reader: all of them from the start, reached or not. Once reached, a goal
+        must stay reached."""
         return []
 
     def over(self) -> bool:
-        """Whether nothing more will happen by itself."""
+        """Return True if the figure's simulation has come to rest: nothing more will happen unless the reader acts."""
         return False
 
     def close(self) -> None:

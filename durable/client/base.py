@@ -127,15 +127,16 @@ class Client:
             input: the workflow's input, if it takes one.
             workflow_id: the execution's id; by default, a random one.
             delay: seconds to wait before the workflow's code begins. A repeated submit does not move the start.
-            at: like ``delay``, but a moment with a time zone.
+            at: the moment at which the workflow's code begins, as a `datetime` with a time zone.
             timeout: how long the execution may take, in seconds from the submit or the end of its delay. Then it is cancelled, and
                 once it has cleaned up, it fails with `TimeoutError`. Downtime and pauses count.
             labels: up to 32 names and values, all `str`, by which `list` and `latest` find the execution.
             again: if the execution has finished or was purged, start a new run under its id, which replaces the old one. If it has
                 not finished, leave it running, whatever its input.
             send: a channel and a value. The message is recorded together with the start, or goes to the run under way. With
-                ``again``, a run that ends without having read it is followed by another. Raises `MailRefused`.
-            key: makes a submit with ``again`` or ``send`` safe to repeat: another with this key does nothing, for at least a week.
+                ``again=True``, a run that ends without having read the message is followed by another run. Raises `MailRefused`.
+            key: a deduplication key for a submit with ``again=True`` or ``send=``. Another submit with this key does nothing, for
+                at least a week.
 
         Edge cases:
 
@@ -181,8 +182,8 @@ class Client:
         Args:
             workflow: the workflow, or its name.
             inputs: the input for each workflow id, as a mapping or as pairs. An iterator is read 500 pairs or 8 MB at a time.
-            keywords: those of `submit`. They apply to every execution. With ``again`` or ``send``, only a ``key`` makes the call
-                safe to repeat.
+            keywords: the keyword arguments of `submit`. They apply to every execution. With ``again`` or ``send``, only a ``key``
+                makes the call safe to repeat.
         """
         handles: list[WorkflowHandle[Any]] = []
         for portion in portions(inputs, self._submit_encoder(workflow, keywords)):
@@ -219,7 +220,8 @@ class Client:
         return replace(request, trace=self._observers.notify("submitted", request.workflow, request.workflow_id, ""))
 
     def handle(self, workflow_id: str) -> WorkflowHandle[Any]:
-        """Return a handle, without checking that the execution exists. If it does not, the handle raises `WorkflowNotFound`.
+        """Return a handle to the execution with this id, without checking that it exists. If it does not, the handle raises
+        `WorkflowNotFound`.
 
         Args:
             workflow_id: the execution's id.
@@ -280,7 +282,7 @@ class Client:
         return self.handle(await scheduling.trigger(self._desk, self._entropy, name, at))
 
     async def backfill(self, name: str, since: datetime, until: datetime | None = None) -> Sequence[WorkflowHandle[Any]]:
-        """`trigger` a schedule for each of its past times, at most 10,000, and return the handles, oldest first.
+        """Start a schedule's workflow for each of its past times, at most 10,000, and return the handles, oldest first.
 
         The executions are submitted one by one, and do not wait for each other. A time whose execution is in the store does not run
         again. **A time runs again if its execution was purged over an hour ago, or ran before ``cron`` or ``zone`` changed.** The
@@ -313,8 +315,8 @@ class Client:
     ) -> Executions:
         """Return a page of executions, ordered by partition and id.
 
-        If there are others, the page's ``more`` is its last id: pass that as ``after`` to get the next page. If you gave neither
-        ``limit`` nor ``after``, a warning in the log says so too.
+        If there are further executions, the page's attribute ``more`` is its last id: pass that as ``after=`` to get the next page.
+        If you gave neither ``limit`` nor ``after``, a warning in the log says so too.
 
         If part of a cluster is down, it returns what it can reach, and names the other partitions in ``missing``. Raises
         `NoQuorum` if no partition answers.
@@ -323,7 +325,7 @@ class Client:
             status: only executions with this status.
             workflow: only executions of the workflow with this name.
             limit: the size of the page; by default, 100.
-            after: the ``more`` of the previous page.
+            after: the id after which to continue: pass the previous page's ``more``.
             labels: only executions that have all of these labels.
         """
         wanted = checked_status(status) if status else None
@@ -351,7 +353,7 @@ class Client:
         """Return the newest executions that match: failures by when they failed, and all others by when they were created.
 
         One call does a bounded amount of work, so it may return fewer than ``limit`` although older executions match. As long as
-        the answer's ``more`` is not None, pass it as ``before`` to continue.
+        the result's attribute ``more`` is not None, pass it as ``before=`` to continue.
 
         Args:
             limit: the most executions to return.
@@ -360,7 +362,7 @@ class Client:
             text: only executions that have this text in their id, input or error, ignoring case.
             since: only executions since this moment, or since this long ago.
             until: only executions up to this moment.
-            before: the ``more`` of the previous answer.
+            before: where to continue with older executions: pass the previous result's ``more``.
             labels: only executions that have all of these labels.
 
         Edge cases:
@@ -378,7 +380,8 @@ class Client:
         return Latest(await self._desk.ask(replace(request, labels=checked_labels(labels))))
 
     async def totals(self) -> Totals:
-        """Count all executions, the open ones, and the failed ones."""
+        """Count the store's executions: all of them, the open ones (pending, running, waiting or paused), and the failed or
+        diverged ones."""
         return await self._desk.ask(Count(None))
 
     async def versions(self) -> Versions:
@@ -429,7 +432,7 @@ class Client:
 
         Args:
             status: only executions with this status.
-            from_start: as for `WorkflowHandle.retry`.
+            from_start: begin a new run of each execution, which does everything again with new idempotency keys.
             detached: also retry the detached children that have outlived their parents. First make sure that no parent has stopped
                 waiting and done the work in another way, because its journal cannot tell.
 
@@ -499,7 +502,8 @@ class Client:
         return purged if isinstance(purged, Purged) else Purged(purged, request_id)
 
     async def export(self, workflow_id: str) -> str:
-        """The execution's current run as JSON lines, for `durable.testing` and ``durable replay``.
+        """Return the journal of an execution's current run as JSON lines, which `durable.testing.check_replay` and
+        ``durable replay`` read.
 
         Args:
             workflow_id: the execution's id.

@@ -15,39 +15,46 @@ class LimitQueue(msgspec.Struct, frozen=True, kw_only=True):
     """A limit that has work running under it, or waiting for it. The counts are sums over all of its keys."""
 
     name: str
+    """The limit's name: `Limit.name`, or by default that of the first function or workflow that uses the limit."""
     counts: str
-    """What it limits: "calls" or "executions"."""
+    """The kind of work that the limit counts: "calls" of functions, or "executions" of workflows."""
     at_once: int | None
+    """How many calls or executions the limit allows at the same time; None if it sets no such bound."""
     per_second: int | None
+    """How many calls or executions the limit allows to begin within any second; None if it sets no such bound."""
     per_minute: int | None
+    """How many calls or executions the limit allows to begin within any minute; None if it sets no such bound."""
     per_hour: int | None
+    """How many calls or executions the limit allows to begin within any hour; None if it sets no such bound."""
     waiting: int
-    """The length of the queue."""
+    """How many calls or executions wait in this limit's queue."""
     oldest: str | None
-    """The id of the execution that has waited longest, or None if none waits."""
+    """The id of the execution that has waited longest for this limit, or None if none waits."""
     since: int | None
-    """When that wait began, in milliseconds since 1970."""
+    """When the longest current wait for this limit began, in milliseconds since 1970. None if nothing waits."""
     held: int
-    """How many permits are taken."""
+    """How many of this limit's permits are taken: one for each call or execution that runs under it."""
     holders: list[str]
-    """The ids of the executions that hold them, oldest first; at most 20."""
+    """The ids of the executions that hold this limit's permits, oldest first; at most 20."""
     deadlocked: list[str] = []
-    """The holders that can never end, because they wait for work that needs a permit. Cancel one, or raise the limit."""
+    """The ids of the executions that hold this limit's permits and can never end, because they wait for work that needs a permit
+    too. Cancel one, or raise the limit."""
 
     @property
     def allows(self) -> str:
-        """Its numbers in words, such as "5 at once, 100 per minute"."""
+        """The limit's settings in words, such as "5 at once, 100 per minute"."""
         numbers = {name: getattr(self, name) for name in ("at_once", "per_second", "per_minute", "per_hour")}
         return ", ".join(f"{number:,} {name.replace('_', ' ')}" for name, number in numbers.items() if number)
 
 
 class LimitQueues(DisplayedList, list[LimitQueue]):
-    """The result of ``runtime.limits``, by name."""
+    """The result of ``runtime.limits``: a list with a `LimitQueue` for each limit in use, sorted by name."""
 
     def __init__(self, queues: list[LimitQueue], missing: dict[int, Any]) -> None:
         super().__init__(queues)
         self.missing = missing
-        """An error for each partition that did not answer. Limits that are kept there are not in the list."""
+        """An error for each partition of a cluster that did not answer. The limits whose queues those partitions keep are not in
+        the list."""
 
     @property
     def warnings(self) -> list[str]:

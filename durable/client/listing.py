@@ -25,7 +25,7 @@ class Executions(DisplayedList, list[WorkflowMetadata]):
     """
 
     more: str | None = None
-    """If the limit has left executions out, pass this as ``after=`` to get the next ones. None if there are no more."""
+    """The id to pass as ``after=`` to ``runtime.list`` for the next page. None if this is the last page."""
 
     def __init__(self, found: Iterable[WorkflowMetadata] = (), missing: Mapping[int, DurableError] | None = None) -> None:
         super().__init__(found)
@@ -59,9 +59,11 @@ class Latest(Executions):
         self.doing = found.doing
         """The operation that each open execution is waiting for, by id, if the end of its journal shows it."""
         self.waits_for_worker = found.waits_for_worker
-        """For each of those whose latest call waits for a worker, the label that the worker must serve."""
+        """The routing label that an execution's latest call needs a worker for, by execution id. It covers only the listed
+        executions that wait for a worker."""
         self.more = None if found.stopped_at is None else "{}:{}".format(*found.stopped_at)
-        """Pass it as ``before=`` to look further back. None if there is nothing older to look at."""
+        """The cursor to pass as ``before=`` to ``runtime.latest`` for older executions. None if there is nothing older to look
+        at."""
         self.looked_until_ms = None if found.stopped_at is None else found.stopped_at[0]
 
 
@@ -74,12 +76,16 @@ def mark_of(more: str) -> Mark:
 
 
 class Totals(Displayed, msgspec.Struct, frozen=True):
-    """How many executions there are. ``failed`` includes the diverged ones, and ``missing`` is as in `Executions`."""
+    """The result of ``runtime.totals``: how many executions a store has."""
 
     all: int
+    """How many executions the store has, in any status."""
     open: int
+    """How many executions are pending, running, waiting or paused."""
     failed: int
+    """How many executions have failed or diverged."""
     missing: dict[int, Any] = {}
+    """An error for each partition of a cluster that did not answer in time, by partition number. Its executions are not counted."""
 
 
 class Retried(DisplayedList, list[str]):
@@ -90,7 +96,8 @@ class Retried(DisplayedList, list[str]):
         self.refused: dict[str, DurableError] = {}
         """The error for each id that matched and could not be retried."""
         self.missing: dict[int, DurableError] = {}
-        """As in `Executions`."""
+        """An error for each partition of a cluster that did not answer in time, by partition number. Its executions may not have
+        been retried."""
 
 
 class Cancelled(DisplayedList, list[str]):
@@ -101,7 +108,8 @@ class Cancelled(DisplayedList, list[str]):
         self.refused: dict[str, DurableError] = {}
         """The error for each id that matched and was not cancelled. After an `OutcomeUnknown`, the cancel may still take effect."""
         self.missing: dict[int, DurableError] = {}
-        """As in `Executions`."""
+        """An error for each partition of a cluster that did not answer in time, by partition number. Its executions may not have
+        been cancelled."""
 
 
 class Purged(DisplayedList, list[str]):

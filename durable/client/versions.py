@@ -12,15 +12,18 @@ from durable.notebook_hooks import DisplayedList
 
 
 class PatchInUse(msgspec.Struct, frozen=True):
-    """The unfinished executions of one version, divided by whether their journals hold the marker of a patch."""
+    """Counts of the unfinished executions of one workflow version: those whose journals have recorded a patch (see
+    `Context.patched`), and those whose journals have not."""
 
     marked: int
-    """These need the call of `Context.patched`, or of `Context.deprecate_patch`."""
+    """How many unfinished executions have recorded the patch. They need the code to keep its call of `Context.patched` or
+    `Context.deprecate_patch`."""
     unmarked: int
-    """These have taken the old path, or have not reached the patch yet."""
+    """How many unfinished executions have not recorded the patch: they have taken the old branch, or have not reached the patch
+    yet."""
     unmarked_since: int | None
-    """When the oldest of those runs began, in milliseconds since 1970. If the patch was deployed earlier, none is on the old
-    path."""
+    """When the oldest unfinished run that has not recorded the patch began, in milliseconds since 1970; None if there is no such
+    run. If you deployed the patch before that time, no execution is on the old branch."""
 
 
 class VersionInUse(msgspec.Struct, frozen=True):
@@ -30,18 +33,22 @@ class VersionInUse(msgspec.Struct, frozen=True):
     """
 
     workflow: str
+    """The name of the workflow."""
     version: int
+    """The number of the workflow's version, as in ``@workflow(version=2)``."""
     executions: int
+    """How many unfinished executions are on this version of the workflow. A schedule counts as one."""
     oldest: str
-    """The id of the execution whose current run began first."""
+    """The id of the unfinished execution on this version whose current run began first."""
     since: int
-    """When that run began, in milliseconds since 1970."""
+    """When the oldest unfinished run on this version began, in milliseconds since 1970."""
     patches: dict[str, PatchInUse] = {}
-    """The patches whose marker at least one of these executions holds, by id."""
+    """The patches (see `Context.patched`) that at least one unfinished execution on this version has recorded, by patch id."""
 
 
 class Versions(DisplayedList, list[VersionInUse]):
-    """The result of ``runtime.versions``, by workflow and version."""
+    """The result of ``runtime.versions``: a list with a `VersionInUse` for each version of a workflow that unfinished executions
+    need."""
 
 
 def use_of(workflow_id: str, start: Start, patches: Iterable[str]) -> VersionInUse:

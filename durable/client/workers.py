@@ -13,38 +13,43 @@ from durable.notebook_hooks import DisplayedList
 
 
 class WorkerInfo(msgspec.Struct, frozen=True):
-    """A folder's host, a worker of a database, a node of a cluster, or a process that only serves functions."""
+    """One process in the result of ``runtime.workers``: the host of a folder, a worker of a database, a node of a cluster, or a
+    process that only runs routed functions."""
 
     name: str
-    """Its `NodeConfig.node_id`, or else its machine and process id."""
+    """The worker's name: its `NodeConfig.node_id`, or else its machine's name and its process id."""
     partitions: int = 0
-    """How many of the 256 partitions it runs."""
+    """How many of the store's partitions the worker owns, and so runs the executions of. By default, a store has 256."""
     workflows: dict[str, list[int]] = {}
-    """The versions that it has of each workflow. The lists are empty unless it `has_answered`."""
+    """The versions of each workflow that the worker has the code for, by workflow name. The lists are empty if ``has_answered`` is
+    False."""
     serves: list[str] = []
-    """The labels whose functions it runs."""
+    """The routing labels whose functions the worker runs: its `NodeConfig.serves`."""
     lacks: list[str] = []
-    """The workflows whose code it lacks, although some of its executions need it now."""
+    """The names of the workflows whose code the worker lacks, although some of its executions need that code now."""
     has_answered: bool = True
-    """False for a worker that is only known from its database: it is of an earlier release, or too busy."""
+    """Whether the worker itself has answered. False if it is known only from its entry in the database, because it runs an earlier
+    release or is too busy."""
     stalled: str = ""
     """Why a worker of a database cannot do its work, as after a change of its password. Empty if it can, however busy it is."""
 
 
 class LabelQueue(msgspec.Struct, frozen=True):
-    """A label that a function has, or that a process serves."""
+    """A routing label, such as "gpu" in ``@function(on="gpu")``: the workers that serve it, and the calls that wait for them."""
 
     name: str
+    """The routing label, such as "gpu" in ``@function(on="gpu")``."""
     servers: list[str] = []
-    """The names of the workers that serve it."""
+    """The names of the workers that serve this routing label."""
     waiting: int = 0
-    """How many calls wait for one of them."""
+    """How many calls wait for a worker that serves this routing label."""
     oldest: str | None = None
-    """The id of the execution that has waited longest, or None if none waits."""
+    """The id of the execution that has waited longest for a worker with this routing label, or None if none waits."""
     since: int | None = None
-    """When that wait began, in milliseconds since 1970."""
+    """When the longest current wait for a worker with this routing label began, in milliseconds since 1970. None if no call
+    waits."""
     unserved: list[str] = []
-    """The functions whose calls wait, because no server has them."""
+    """The names of the functions whose calls wait because no worker that serves this routing label has their code."""
 
 
 class WorkerReport(msgspec.Struct, frozen=True):
@@ -61,16 +66,19 @@ class WorkerReport(msgspec.Struct, frozen=True):
 
 
 class Workers(DisplayedList, list[WorkerInfo]):
-    """The result of ``runtime.workers``, by name."""
+    """The result of ``runtime.workers``: a list with a `WorkerInfo` for each process that runs workflows or functions, sorted by
+    name."""
 
     def __init__(self, report: WorkerReport, in_use: Iterable[VersionInUse]) -> None:
         super().__init__(report.workers)
         self.labels = report.labels
-        """A `LabelQueue` for each label, by name."""
+        """A `LabelQueue` for each routing label (``@function(on=…)``), sorted by name."""
         self.missing = report.missing
-        """An error for each partition that did not answer. Its owner may not be in the list."""
+        """An error for each partition of a cluster that did not answer. The node that owns such a partition may be missing from the
+        list."""
         self.warnings = [*_stalled_workers(report), *_unserved_labels(report), *_missing_code(report, in_use)]
-        """A sentence for each stalled worker, each label that nobody serves, and each needed version that nobody has."""
+        """A sentence for each stalled worker, each routing label that no worker serves, and each workflow version that is needed
+        and that no worker has."""
 
 
 def _stalled_workers(report: WorkerReport) -> Iterable[str]:

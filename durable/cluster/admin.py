@@ -34,12 +34,13 @@ class Copies(msgspec.Struct, frozen=True):
     """Counts of the replicas on one node, and of the partitions that it owns."""
 
     owned: int
+    """How many partitions the node owns."""
     whole: int
-    """Complete, and kept up to date."""
+    """How many of the node's replicas are complete and up to date."""
     lacking: int
-    """Meant to be here, and not usable yet."""
+    """How many replicas the node should keep, but cannot use yet."""
     lagging: int = 0
-    """Complete once, but not kept up to date."""
+    """How many of the node's replicas were complete, and have since fallen behind."""
 
     def __str__(self) -> str:
         optional_counts = {"lagging": self.lagging, "to come": self.lacking}
@@ -99,7 +100,8 @@ class Dismissal(msgspec.Struct, frozen=True):
 
 
 class NodeView(Displayed, msgspec.Struct, frozen=True):
-    """What one node sees. A member's ``since`` is the number of seconds since its status last changed.
+    """One node's view of its cluster: the members, their roles, and the node's own counts. `ask_node` and `ClusterNode.view` return
+    one.
 
     ``health`` runs from 0 for a node that is well to 8 for one whose probes keep failing. ``roles`` covers every member and every
     voter, and ``copies`` is about the node itself; a node without a storage has neither. ``cluster_name`` is empty if the node is
@@ -107,20 +109,31 @@ class NodeView(Displayed, msgspec.Struct, frozen=True):
     """
 
     node_id: NodeId
+    """The name of the node whose view this is."""
     members: tuple[Member, ...]
+    """The members that the node knows, itself included. Here, each member's ``since`` is the number of seconds since its status
+    last changed."""
     dropped: Mapping[str, int]
+    """How many packets and messages the node has dropped, by reason."""
     health: int
+    """The node's score of its own trouble: from 0 if it is well, to 8 if its probes of other members keep failing."""
     cluster_name: str = ""
+    """The name of the node's cluster. Empty if the node's release is too old to send it."""
     roles: Mapping[NodeId, Role] = {}
+    """The role of every member and every voter, by node name. Empty if the node has no storage."""
     copies: Copies | None = None
+    """How many replicas the node keeps, and how many partitions it owns. None if the node has no storage."""
     cluster_id: bytes = b""
+    """An id that tells clusters of the same name apart. Empty until the node belongs to a cluster."""
     version: str = OLDER
+    """The version of this library that the node runs, or "older" if its release is too old to say."""
     report: Report | None = None
-    """Only in the answer to a `survey`."""
+    """The node's findings for a health check, as `ClusterNode.report` returns them. None unless a health check has asked for this
+    view."""
 
     @property
     def voters(self) -> list[NodeId]:
-        """The names in the voter set."""
+        """The sorted names of the cluster's voters: the nodes that were admitted to keep replicas, witnesses included."""
         return sorted(node for node, role in self.roles.items() if role not in (Role.LEARNER, Role.MEMBER))
 
     @property
@@ -130,11 +143,12 @@ class NodeView(Displayed, msgspec.Struct, frozen=True):
 
     @property
     def stopped(self) -> list[NodeId]:
-        """The voters that have said goodbye."""
+        """The names of the voters that have announced an orderly shutdown, and are expected back."""
         return [member.node_id for member in self.members if member.status is MemberStatus.LEFT and member.node_id in self.voters]
 
     def status_of(self, member: Member) -> str:
-        """Return a member's status for people. A voter that has said goodbye is expected back, so it is STOPPED and not LEFT.
+        """Return a member's status as a word to display, such as "ALIVE". A voter that has shut down in good order is expected
+        back, so it is "STOPPED" and not "LEFT".
 
         Args:
             member: a member of this view.
@@ -142,7 +156,8 @@ class NodeView(Displayed, msgspec.Struct, frozen=True):
         return "STOPPED" if member.status is MemberStatus.LEFT and member.node_id in self.voters else member.status.name
 
     def strange(self, cluster_name: str) -> str:
-        """Say why this node is not of the named cluster; empty if it is. Without a key, nothing else would notice.
+        """Check that the node belongs to the expected cluster. Returns an error message if it belongs to another one, and otherwise
+        an empty string. In a cluster without a secret key, nothing else detects that mistake.
 
         Args:
             cluster_name: the name that the caller expects.
@@ -165,7 +180,7 @@ _decoder = msgspec.msgpack.Decoder(NodeView)
 async def ask_node(
     address: NodeAddress | str, *, secret_key: str | Sequence[str] | None = None, cluster_name: str = "durable"
 ) -> NodeView:
-    """Return the view of the node at ``address``.
+    """Ask one node for its view of the cluster, and return that view.
 
     Args:
         address: the node's address, as "host:port".

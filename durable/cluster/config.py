@@ -65,39 +65,46 @@ class ClusterConfig:
     node_id: NodeId | str
     """The name of this node, unique in the cluster. It determines the node's positions on the ring."""
     bind_address: NodeAddress = LOOPBACK
-    """Where to listen, also as "host:port". Port 0 lets the system choose."""
+    """The address on which this node listens: a `NodeAddress` or "host:port". Port 0 lets the system choose."""
     _: KW_ONLY
     seed_nodes: Sequence[NodeAddress] = ()
-    """Members to ask at the start, also as "host:port"; names are looked up at each attempt. Nodes that found a cluster
-    together are given one list, their own addresses included: it begins when all of them are up."""
+    """The addresses of the members that this node contacts to join the cluster, each a `NodeAddress` or "host:port". Host names are
+    looked up at each attempt. To found a cluster with several nodes, give them all the same list, their own addresses included: the
+    cluster begins when all of them are up."""
     advertise_address: NodeAddress | None = None
-    """Where others reach this node; required if it binds a wildcard. None: where it binds."""
+    """The address at which other nodes reach this one; by default, ``bind_address``. It is required if the node binds a wildcard
+    such as 0.0.0.0."""
     secret_key: str | Sequence[str] | None = field(default=None, repr=False)
-    """The secret for the cluster's keys: random, at least 16 characters. If there are several, the first encrypts, and any can
-    decrypt.
-    """
+    """The shared secret from which the cluster derives the keys that encrypt its traffic: random, and at least 16 characters. If
+    you give several secrets, the first encrypts, and any of them can decrypt."""
     cluster_name: str = "durable"
-    """Packets of a cluster with another name are dropped; the keys are derived from it too."""
+    """The name that all nodes of the cluster share. A node drops the packets of a cluster with another name. The encryption keys
+    depend on this name too."""
     insecure: bool = False
-    """Listen beyond this machine without a key; warned about every minute."""
+    """Whether the node may listen beyond this machine without a ``secret_key``. The log then warns every minute."""
     gossip_interval: float = 1.0
-    """One protocol period: every member probes one other in it. The other pauses of membership follow from it."""
+    """The seconds between a node's probes: in each interval, it checks that one other member is alive. The other intervals of
+    failure detection are derived from this one."""
     suspect_timeout: float = 5.0
-    """The least time that a suspect has to refute before it is declared dead. Its partitions are taken over sooner, after three
-    gossip intervals of silence.
-    """
+    """The least time, in seconds, that a member suspected of being dead has to show that it is alive, before it is declared dead.
+    Other nodes take over its partitions sooner, after three gossip intervals of silence."""
     dead_timeout: float = 30.0
-    """How long a dead member stays in the list. It stays a voter of the journal for longer."""
+    """How many seconds a dead member stays in the list of members. It remains one of the voters, the nodes that keep replicas, for
+    longer."""
     virtual_nodes_per_node: int = 150
-    """Positions of a node on the ring. More spread the load better. Fixed when the cluster is founded."""
+    """How many positions each node has on the hash ring. More positions spread the load more evenly. Fixed when the cluster is
+    founded."""
     rpc_timeout: float = 30.0
-    """How long a caller waits for the cluster's answer, including all retries."""
+    """How many seconds a caller waits for the cluster's answer, including all retries."""
     replicas: int = 3
-    """How many replicas each partition has. A majority of them decides. Fixed when the cluster is founded."""
+    """How many nodes keep a copy of each partition. A write is committed once a majority of them has it. Fixed when the cluster is
+    founded."""
     partitions: int = PARTITIONS
-    """Slices of the hash space, each with one journal and one owner. Fixed when the cluster is founded."""
+    """Into how many partitions the cluster divides its executions, by the hash of their ids. One node owns each partition, and runs
+    its executions. Fixed when the cluster is founded."""
     witness: bool = False
-    """Whether the node only votes and keeps replicas, and runs nothing. It gives two working nodes their third vote."""
+    """Whether the node only votes and keeps replicas, and runs no workflows. Add a witness to a cluster of two nodes, so that a
+    majority remains when one node fails."""
 
     def __post_init__(self) -> None:
         set_field = object.__setattr__  # the dataclass is frozen
@@ -139,7 +146,8 @@ class ClusterConfig:
 
     @classmethod
     def default(cls, node_id: NodeId | str = "node-1", **changes: Any) -> ClusterConfig:
-        """The defaults: a dead node is noticed within seconds, at two packets a second and node.
+        """Return the default settings. With them, a dead node is noticed within seconds, and each node sends about two packets a
+        second for that.
 
         Args:
             node_id: the node's name.
@@ -149,7 +157,8 @@ class ClusterConfig:
 
     @classmethod
     def lan(cls, node_id: NodeId | str = "node-1", **changes: Any) -> ClusterConfig:
-        """Ten times as fast: 100 ms and 500 ms. For machines in one room that are not overloaded.
+        """Return settings that notice a dead node ten times as fast as the defaults: ``gossip_interval`` is 0.1 seconds, and
+        ``suspect_timeout`` is 0.5. Use them for machines on one local network that are not overloaded.
 
         Args:
             node_id: the node's name.
@@ -159,7 +168,8 @@ class ClusterConfig:
 
     @classmethod
     def from_env(cls, environ: Mapping[str, str] | None = None, **changes: Any) -> ClusterConfig:
-        """Read the settings from the variables in the table above.
+        """Read a node's settings from environment variables, such as CLUSTER_NODE_ID and CLUSTER_SEED_NODES. `ClusterConfig` lists
+        them all.
 
         Args:
             environ: the variables; by default, those of this process.
@@ -193,16 +203,16 @@ class ClusterConfig:
 
     @property
     def secrets(self) -> tuple[str, ...]:
-        """The secrets, the one that seals first; empty without a key."""
+        """The secrets in ``secret_key``, beginning with the one that encrypts. Empty if ``secret_key`` is not set."""
         return tuple(self.secret_key or ())
 
     @property
     def is_open(self) -> bool:
-        """Whether it listens beyond this machine without a key."""
+        """Whether the node would listen beyond this machine without a ``secret_key``."""
         return not self.secrets and not is_loopback(self.bind_address.host)
 
     def check_secured(self) -> None:
-        """Raises `NotSecured` if the node `is_open` and ``insecure`` is not set."""
+        """Raise `NotSecured` if the node would listen beyond this machine without a ``secret_key``, unless ``insecure`` is set."""
         if self.is_open and not self.insecure:
             raise NotSecured(
                 f"{self.node_id} would listen on {self.bind_address} without a key: whoever reaches that port could take the "
@@ -234,7 +244,8 @@ class ClusterConfig:
         )
 
     def advertised(self, bound: NodeAddress) -> NodeAddress:
-        """Where others reach the node, now that it is bound.
+        """Return the address at which other nodes reach this one: ``advertise_address`` if that is set, and otherwise the address
+        on which it listens.
 
         Args:
             bound: the address on which the node listens.

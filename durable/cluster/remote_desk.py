@@ -80,14 +80,15 @@ REUSED_MAX = 10_000
 
 
 class RemoteDesk(ByName):
-    """A `Desk` for every execution of a cluster.
+    """Sends each request about an execution, such as a submit or a cancel, to the node that owns it, and retries if the owner
+    changes. Nodes and clients use one internally.
 
     Args:
         router: knows the likely owner of each partition.
         calls: sends requests to other nodes.
         address_of: returns a node's address, or None if it is unknown.
         entropy: supplies a key for each message that has none.
-        local: this node's own desk; None for a client.
+        local: answers the requests for this node's own partitions; None for a client.
         copy: returns how an execution ended, if the local replica can tell; None for a client.
         owners: returns the owner of each partition, as far as this node knows; None for a client.
         rpc_timeout_s: how long to keep retrying a request.
@@ -194,14 +195,14 @@ class RemoteDesk(ByName):
                 async with asyncio.timeout(within_s):
                     return await self._local_desk.ask(request)
             except TimeoutError:
-                raise Unanswered(f"{node} has not answered itself within {within_s:g} s") from None
+                raise Unanswered(f"this node, {node}, has not answered its own request within {within_s:g} s") from None
         address = self._address_of(node)
         if address is None:
-            raise Unreachable(f"where {node} listens is not known here")
+            raise Unreachable(f"the address of {node} is not known here")
         try:
             return await self._rpc_client.call(address, request, within_s)
         except StoreError as error:
-            raise Unanswered(f"{node} has lost its store, or closes: {error}") from None
+            raise Unanswered(f"{node} has lost its store, or is closing: {error}") from None
 
     # All partitions
 
@@ -316,12 +317,12 @@ def _group_due_partitions(
 
 
 class RemoteExecutor:
-    """Submits to a given node, bypassing the router.
+    """Submits workflows to a node that you choose, without asking the router which node owns them.
 
     Args:
-        calls: sends the request.
+        calls: the RPC client that sends the request.
         address_of: returns a node's address.
-        within_s: how long the node may take to answer.
+        within_s: how many seconds the node may take to answer.
     """
 
     def __init__(self, calls: RpcClient, address_of: Callable[[NodeId], NodeAddress | None], within_s: float = 30.0) -> None:
@@ -332,8 +333,8 @@ class RemoteExecutor:
     async def submit_workflow(
         self, owner: NodeId, workflow: Workflow[Any, Any] | str, workflow_id: str, input: Any = MISSING
     ) -> None:
-        """Return once the execution is durable on ``owner``. Raises `NotOwner` if that node does not own the partition, or any
-        error from `RpcClient.call`.
+        """Start an execution on the given node, and return once it is durable there. Raises `NotOwner` if that node does not own
+        the partition, or any error from `RpcClient.call`.
 
         Args:
             owner: the node to ask.

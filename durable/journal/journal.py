@@ -60,6 +60,7 @@ class Journal(DisplayedList, list[JournalEntry]):
     """The entries of a run: a list, which a notebook shows as a table. ``started_at`` is when the run began (ms since 1970)."""
 
     started_at: int | None = None
+    """When the run that this journal records began, in milliseconds since 1970. None if that is not known."""
 
     def __str__(self) -> str:
         return str(self._figure())

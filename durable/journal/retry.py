@@ -26,7 +26,8 @@ LONGEST_DELAY_S = 100 * 365 * 86_400.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RetryPolicy(Displayed):
-    """When a function that failed is tried again. Durations are given in seconds or as `timedelta`, and read in seconds.
+    """Settings that say how often, and after what delays, a function that has failed is tried again. Durations are given in seconds
+    or as `timedelta`, and read in seconds.
 
     ``no_retry`` also recognises an exception from another process that comes back only as a `FunctionFailed`, by the names of
     its classes.
@@ -41,22 +42,23 @@ class RetryPolicy(Displayed):
     """
 
     initial_delay: float = 0.1
-    """The wait after the first failure."""
+    """The seconds to wait between the first failed attempt and the second attempt."""
     factor: float = 2.0
-    """Each wait is this many times as long as the one before."""
+    """The factor by which the wait between attempts grows after each failure."""
     max_delay: float = 60.0
-    """The longest wait, before jitter."""
+    """The longest wait between two attempts, in seconds, before jitter is applied."""
     max_attempts: int | None = None
-    """Counts the first attempt too; None means no bound."""
+    """The most attempts of a call, including the first. None means no bound."""
     jitter: float = 0.2
-    """Each wait is made longer or shorter at random, by at most this share."""
+    """The fraction by which each wait between attempts is made longer or shorter at random: 0.2 means by up to 20%."""
     deadline: float | None = None
-    """Bounds the time from the first attempt to the start of the last."""
+    """The most seconds from the start of a call's first attempt to the start of its last. None means no bound."""
     no_retry: tuple[type[BaseException], ...] = ()
-    """Exception types that reach the workflow at once."""
+    """The exception types that are never retried: they reach the workflow at once."""
     retry_if: Callable[[Any], object] | None = None
-    """Is given the exception of an attempt that the other settings would retry. If it returns a false value, the exception reaches
-    the workflow at once. A replay never calls it, because the journal holds what it decided."""
+    """A predicate that decides whether to retry. It gets the exception of each attempt that the other settings would retry. If it
+    returns a false value, the exception reaches the workflow at once. A replay never calls it, because the journal holds what it
+    decided."""
 
     def __post_init__(self) -> None:
         for name in ("initial_delay", "max_delay", "deadline"):

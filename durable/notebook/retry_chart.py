@@ -26,9 +26,10 @@ def retry_delays(
     recorded: Sequence[JournalEntry] = (),
     n: int | None = None,
 ) -> Figure:
-    """Plot a policy's first ``n`` delays: the band that it allows, the delays for some seeds, and those in a journal.
+    """Plot a retry policy's first ``n`` delays: the range that its jitter allows, the delays for some seeds, and those in a
+    journal.
 
-    Its records have `wait` (from 1), `shortest_s`, `longest_s`, and a delay for each seed.
+    The figure's ``records`` have `wait` (from 1), `shortest_s`, `longest_s`, and a delay for each seed.
 
     Args:
         policy: the retry policy.

@@ -34,7 +34,8 @@ ROWS_MAX = 200
 
 
 def table(rows: Iterable[Any], *columns: str) -> Figure:
-    """A table of mappings, tuples or objects with the named columns; without names, those of the first mapping.
+    """Show rows as a table with the given columns. If you give no columns, they are the keys of the first row, which must then be a
+    mapping.
 
     Args:
         rows: mappings, tuples or objects.
@@ -93,8 +94,8 @@ JOURNAL_NUMBERS = frozenset({0, 4, 5})
 def journal_table(entries: Sequence[JournalEntry], times: bool = True) -> Figure:
     """Show a row for each operation of a run: its arguments, its result, and unless `times` is false, its start and duration.
 
-    Its records have `sequence_number`, `type`, `name`, `input`, `output`, `error`, `completed`, `attempts`, `began_s` (since the
-    start of the run), `took_s`, `queued_s` and `where`.
+    The figure's ``records`` have `sequence_number`, `type`, `name`, `input`, `output`, `error`, `completed`, `attempts`, `began_s`
+    (since the start of the run), `took_s`, `queued_s` and `where`.
 
     Args:
         entries: a journal.
@@ -172,7 +173,8 @@ def brief(words: str, characters: int) -> str:
 
 
 def replay_table() -> Figure:
-    """`durable.journal.replay.DECISIONS`, the table of what replay does, as it stands in the code."""
+    """Show the rules of replay as a table: what the library does when the code's next operation matches the journal, differs from
+    it, or goes beyond it. The table is drawn from the library's own code."""
     kinds = {
         Decision.RECORD: "durable-run",
         Decision.RETURN: "durable-good",

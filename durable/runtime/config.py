@@ -18,46 +18,52 @@ from datetime import timedelta
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeConfig:
-    """How a `NodeRuntime` runs. Times are seconds, sizes bytes.
+    """The settings of a runtime, for `durable.open`. Times are in seconds, and sizes in bytes.
 
     Raises:
         ValueError: a value is out of range.
     """
 
     node_id: str = "node-1"
-    """The node that is named as an execution's owner. In a cluster it is that of the `ClusterConfig`."""
+    """This node's name, which is recorded as the owner of the executions that it runs. In a cluster, `ClusterConfig.node_id` takes
+    its place."""
     max_concurrent_workflows: int = 100
-    """The most executions that run code or functions at once. Waiting for a timer, a message or a child does not count, and
-    neither does code that is being told of a cancel."""
+    """The most executions that run code or functions at once. An execution does not count while it waits for a timer, a message or
+    a child, nor while a cancel is delivered to its code."""
     max_pending: int = 100_000
-    """The most executions that are neither finished nor parked. Beyond it, ``submit`` raises `Overloaded`."""
+    """The most unfinished executions, not counting those that were dropped from memory while they wait (see ``park_after``). Beyond
+    this number, `submit` raises `Overloaded`."""
     park_after: float = 1.0
-    """An execution that waits longer than this is dropped from memory, until it is needed. One that has had to replay 32 entries or
-    more stays longer. For example, after a replay of 320 entries, with 50 children still to come, it stays 320 / 32 + 50 times
-    longer. One with a long journal that waits for a `Limit` stays while there is room."""
+    """The seconds after which a waiting execution is parked: dropped from memory, and replayed from its journal when it is needed
+    again. One that has had to replay 32 entries or more stays longer. For example, after a replay of 320 entries, with 50 children
+    still to come, it stays 320 / 32 + 50 times longer. One with a long journal that waits for a `Limit` stays while there is
+    room."""
     max_waiting_in_memory: int = 1_000
     """The most waiting executions kept in memory. Beyond it, the one that has waited longest is dropped at once."""
     max_threads: int = 32
-    """Threads for functions that are not async."""
+    """The most threads that run functions that are not async."""
     max_processes: int = 32
     """The most functions with ``executor="process"`` that run at once. The others wait, and their timeouts do not run meanwhile.
     A worker that ``serves`` a label takes up to ``max_threads`` calls, and the timeouts of those do run while they wait."""
     value_bytes_max: int = 16 * 1024 * 1024
-    """The largest input, result or message; a larger one is refused."""
+    """The largest size of an input, a result or a message, in bytes. A larger one is refused with `ValueTooLarge`."""
     keep_subclasses: bool = True
     """Whether a value of a subclass keeps its class and its extra fields where a base class is declared. With False, the declared
     type decides. Values that a journal already holds stay as they are."""
     mailbox_max: int = 10_000
     """The most unread messages for one execution. Further ones are refused."""
     observer: Observer | Sequence[Observer] | None = None
-    """Hears of submits, attempts and ends: ``durable.otel.Tracing()``, ``durable.prometheus.Metrics()``, or a list of several."""
+    """An `Observer`, or a list of them, to be told of submits, attempts and finished executions: for example,
+    ``durable.otel.Tracing()`` or ``durable.prometheus.Metrics()``."""
     keyring: Keyring | None = None
     """The keys that encrypt inputs, results, messages and errors, on the disk or in the database. Ids stay readable."""
     keep: float | timedelta | None = None
-    """How long a finished execution is kept before it is purged. With None, it stays until you purge it."""
+    """How long a finished execution is kept before it is purged, in seconds or as a `timedelta`. With None, it stays until you
+    purge it."""
     keep_failed: float | timedelta | None = None
-    """The same for a FAILED execution. None means as long as ``keep``, and ``math.inf`` means until you purge it. A child is
-    kept beyond either time for as long as a retry of its parent would need it."""
+    """How long a FAILED execution is kept before it is purged, in seconds or as a `timedelta`. None means as long as other finished
+    executions (``keep``), and ``math.inf`` means until you purge it. A child is kept beyond either time for as long as a retry of
+    its parent would need it."""
 
     drain: float = 5.0
     """How many seconds `NodeRuntime.close` waits for running functions. Those that take longer are cancelled, and run again when
@@ -71,14 +77,16 @@ class NodeConfig:
     `FunctionFailed` whose ``error_type`` is "ProcessDied". By default a call always runs again, because a process cannot tell
     its own crash from a kill by somebody else."""
     crash_window: float = 10.0
-    """With ``max_crashes``: a crash counts against a call only this soon after the call began, and a suspect runs alone for at most
-    this long."""
+    """If ``max_crashes`` is set, a crash counts against a call only if it comes within this many seconds of the call's start. A
+    call that is suspected of causing crashes runs alone for at most this long."""
     serves: Sequence[str] = ()
-    """The labels whose functions this process runs: see ``on`` in `function`. It runs at most ``max_threads`` of them at once for
-    other processes. If it has no workflows when it starts, it takes no share of the executions."""
+    """The routing labels that this process serves: with "gpu" here, it runs the functions that have ``@function(on="gpu")``. It
+    runs at most ``max_threads`` such calls at once for other processes. If it has no workflows when it starts, it takes no share of
+    the executions."""
     call_lease: float = 10.0
-    """How long a process that runs a function with ``on`` may be silent before the call is offered to others; at least 3. Raise it
-    for a function that holds the GIL or blocks the event loop. If the two processes differ in it, the longer time applies."""
+    """How many seconds a worker that runs a routed function (``@function(on=…)``) may be silent before the call is offered to other
+    workers; at least 3. Raise it for a function that holds the GIL or blocks the event loop. If that worker and the execution's
+    owner have different settings, the longer time applies."""
 
     def __post_init__(self) -> None:
         for name, keep_s in zip(("keep", "keep_failed"), self.keep_s, strict=True):

@@ -96,7 +96,7 @@ class InMemoryStore:
 
     @classmethod
     def open(cls) -> InMemoryStore:
-        """A new, empty store."""
+        """Return a new, empty store in memory."""
         return cls()
 
     def get(self, key: bytes) -> bytes | None:
@@ -145,7 +145,7 @@ class InMemoryStore:
             return InMemorySnapshot(_Pages(list(index.firsts), list(index.pages)))
 
     def close(self) -> None:
-        """Forget everything."""
+        """Close the store, and discard everything that it holds."""
         self._index = None
 
     def _opened(self) -> _Pages:

@@ -66,14 +66,16 @@ PURGE_ROW = RowType(tuple[int, list[str]])
 
 
 class NodeStorage:
-    """Reads a node's tables. Create one with `make`, which checks the store's format."""
+    """The journals and statuses of a node, kept in a key-value store. A `ClusterNode` takes one. Create it with `make`, which
+    checks the store's format."""
 
     def __init__(self, store: Reader) -> None:
         self._reader = store
 
     @classmethod
     def make(cls, store: Store, keyring: Keyring | None = None) -> NodeStorage:
-        """The storage of a node in this store. Raises `StoreCorrupted` for a store of another format.
+        """Return the `NodeStorage` that keeps a node's data in the given store. Raises `StoreCorrupted` for a store of another
+        format.
 
         Raises `StoreError` if a key is missing or wrong.
 

@@ -79,7 +79,8 @@ class Stopped:
 
     @property
     def locals(self) -> Mapping[str, Any]:
-        """The variables of the innermost function of the workflow's own task. Raises `WorkflowError` when it has returned."""
+        """The local variables at the point where the replay has stopped: those of the innermost function in the workflow's main
+        task. Raises `WorkflowError` if the workflow has already returned."""
         own = [frame for frame in self.frames if frame.task == self.frames[0].task]
         if not own:
             raise WorkflowError(f"{self.workflow_id!r} has returned by this point, so it has no local variables")

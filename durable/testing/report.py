@@ -19,16 +19,25 @@ PROBLEMS_SHOWN_MAX = 10
 
 
 class StepLine(msgspec.Struct, frozen=True, kw_only=True):
-    """One step. ``runs_max`` is the most times that its body ran in any one run, or None if it has no body."""
+    """One line of a `CrashReport`: a step of the workflow, how often it ran, and whether crashes changed its outcome."""
 
     workflow_id: str
+    """The id of the execution that took the step: the one under test, or another, such as its child."""
     run: int
+    """The number of the execution's run that took the step, from 0. It grows with each ``continue_as_new``."""
     sequence_number: int
+    """The step's position in the journal of its run."""
     entry_type: EntryType
+    """The kind of step, such as CALL or SLEEP."""
     name: str
+    """The name of the function, channel or workflow that the step concerns."""
     runs_undisturbed: int | None
+    """How often the step's function ran in the test without a crash. None if the step is neither a call nor a side effect."""
     runs_max: int | None
+    """The most times that the step's function ran in any one test, with a crash or without. None if the step is neither a call nor
+    a side effect."""
     same: bool
+    """Whether the step's outcome after every crash agrees with its outcome in the test without a crash."""
 
 
 class CrashReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -39,16 +48,24 @@ class CrashReport(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     workflow: str
+    """The name of the workflow that was tested."""
     workflow_id: str
+    """The id under which the tested workflow ran."""
     writes: int
+    """How many journal writes the workflow made in the run without a crash."""
     crashes: int
+    """How many times the workflow was run with a crash."""
     ending: Ending
+    """The final status and the result or error of the run without a crash, with which the other runs are compared."""
     steps: tuple[StepLine, ...]
+    """A `StepLine` for each step of the workflow and its children, which says how often the step ran."""
     problems: tuple[str, ...]
+    """A sentence for each run that ended differently because of a crash, and for each broken invariant. Empty if the test has
+    passed."""
 
     @property
     def ok(self) -> bool:
-        """Whether every run ended like the undisturbed one, without breaking an invariant."""
+        """Whether the test has passed: every run with a crash ended like the run without one, and no invariant was broken."""
         return not self.problems
 
     def check(self) -> CrashReport:
@@ -58,7 +75,8 @@ class CrashReport(msgspec.Struct, frozen=True, kw_only=True):
         return self
 
     def runs_max(self, name: str) -> int:
-        """The most times that any step with this name ran in one run. Raises KeyError if no such step has a body.
+        """Return how often a step with this name ran at most, in any one of the test's runs. Raises `KeyError` if the workflow made
+        no call or side effect of that name.
 
         Args:
             name: the name of a function or a side effect.

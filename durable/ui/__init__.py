@@ -1,4 +1,4 @@
-"""A web page for the people who run workflows: what has failed, what is waiting, and the buttons to do something about it.
+"""A web UI for the people who run workflows: what has failed, what is waiting, and the buttons to do something about it.
 
 ::
 
@@ -6,7 +6,7 @@
     app.mount("/durable", durable.ui.app(orders, allow=is_admin))     # or inside your own ASGI application
 
 The server renders plain HTML, and every button is a form. One small script keeps the page up to date; all else works without it.
-The page only asks a runtime, so it is the same for a folder, a cluster and PostgreSQL.
+The web UI only asks a runtime, so it is the same for a folder, a cluster and PostgreSQL.
 
 ================  ==========================================================
 module            what it knows
@@ -33,7 +33,7 @@ try:
     import markupsafe  # noqa: F401
     from starlette.types import ASGIApp
 except ImportError as missing:
-    raise ImportError(f"the page needs the package {missing.name}: pip install 'durable-book[ui]'") from missing
+    raise ImportError(f"the web UI needs the package {missing.name}: pip install 'durable-book[ui]'") from missing
 
 from durable.ui.access_control import Allow, Guard
 from durable.ui.data_source import Runtime
@@ -50,25 +50,26 @@ def app(
     metrics_token: str | None = None,
     name: str = "",
 ) -> ASGIApp:
-    """Return the page as an ASGI application. It shows every input and result, so it needs either ``allow`` or ``token``.
+    """Return the web UI as an ASGI application. It shows every input and result, so you must restrict access with either ``allow``
+    or ``token``.
 
     Args:
         orders: the result of `durable.open` or `durable.connect`; or a runtime, node or client on the server's event loop.
         allow: gets each Starlette ``Request`` and returns whether to answer it; it may be async. Only a POST changes anything.
         token: a secret of 16 characters or more. A browser presents it once as ``?token=...``, a program as a bearer token.
         metrics_token: another such secret, for Prometheus. As a bearer token it reads ``/metrics``, and nothing else.
-        name: what the page calls the store.
+        name: what the web UI calls the store.
 
     Edge cases:
 
     - All text is escaped, the browser is told to run no inline script, and a page of another origin cannot press a button. Apart
-      from updating itself, the page works without JavaScript.
+      from updating itself, the web UI works without JavaScript.
     - A list reads only the newest rows of an index. A search reads further back, in short requests, and counts that are not ready
       show as dots. The chart covers the latest 300 failures.
     - The page of one execution reads its whole journal, and shows a hundred steps at a time.
-    - A journal does not record that the workflow stopped waiting for a step. The page works that out for ``receive(timeout=…)`` and
-      ``ctx.first``; any other abandoned step may show as under way until the execution ends.
+    - A journal does not record that the workflow stopped waiting for a step. The web UI works that out for ``receive(timeout=…)``
+      and ``ctx.first``; any other abandoned step may show as under way until the execution ends.
     """
     if not isinstance(orders, Client | Opening):
-        raise TypeError(f"the page takes the result of durable.open or durable.connect, not a {type(orders).__name__}")
+        raise TypeError(f"the web UI takes the result of durable.open or durable.connect, not a {type(orders).__name__}")
     return Guard(Routes(Runtime(orders), name).app, allow, token, metrics_token)

@@ -23,12 +23,13 @@ class Child(Operation[R]):
 
     @property
     def workflow_id(self) -> str:
-        """The child's id. If a fork has restarted the child, it is the original's until the inherited commands are replayed."""
+        """The id of the child's execution. In a fork that has started the child anew, this is the original child's id until the
+        fork has replayed the journal that it copied."""
         machine = self.machine
         return machine.start.child_id(self.sequence_number, self.payload.workflow_id, machine.cursor.commands_made)
 
     def send(self, *message: Any) -> Any:
-        """Send the child a message: ``send(channel, value)``. With one argument, this is the ``send`` of a coroutine.
+        """Send the child a message: ``send(channel, value)``. The form with one argument is only for Python's coroutine protocol.
 
         Args:
             *message: the channel and the value.

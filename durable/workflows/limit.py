@@ -75,18 +75,20 @@ class Limit:
     Calls and executions are counted apart, even under one name."""
     _: KW_ONLY
     at_once: int | None = None
-    """How many may run at the same time."""
+    """How many calls or executions may run under this limit at the same time. None means no bound."""
     per_second: int | None = None
-    """How many may begin within any one second."""
+    """How many calls or executions may begin under this limit within any one second. None means no bound."""
     per_minute: int | None = None
-    """How many may begin within any sixty seconds."""
+    """How many calls or executions may begin under this limit within any sixty seconds. None means no bound."""
     per_hour: int | None = None
-    """How many may begin within any sixty minutes."""
+    """How many calls or executions may begin under this limit within any sixty minutes. None means no bound."""
     key: Callable[..., Hashable] | None = None
-    """Takes the function's arguments (without a method's ``self``), or the workflow's input. The limit applies separately to each
-    value that it returns, such as a customer's id. That value must have a JSON form."""
+    """A callable that divides the work into groups. It takes the function's arguments (without a method's ``self``), or the
+    workflow's input. The limit applies separately to each value that it returns, such as a customer's id. That value must have a
+    JSON form."""
     priority: Callable[..., float] | None = None
-    """Takes the same as ``key``. The highest number goes first; among equals, the oldest."""
+    """A callable that orders the limit's queue. It takes the function's arguments (without a method's ``self``), or the workflow's
+    input, and returns a number. The highest number goes first; among equals, the oldest."""
     serial: int = field(default_factory=count().__next__, init=False, repr=False)
     """Grows with each definition. If two limits have the same name, the numbers of the later one apply."""
 

@@ -22,38 +22,49 @@ class ObservedCall(msgspec.Struct, frozen=True, eq=False):
     """One attempt of a function or a side effect. `Observer.began` and `Observer.ended` get the same object, which is hashable."""
 
     workflow: str
+    """The name of the workflow that has made the call."""
     workflow_id: str
+    """The id of the execution that has made the call."""
     trace: str
-    """The text that `Observer.submitted` or `Observer.continued` returned for this run, in whichever process."""
+    """The trace context of the call's run: the text that `Observer.submitted` or `Observer.continued` returned, in this process or
+    another."""
     function: str
+    """The name of the function or the side effect that is called."""
     step: int
     """The call's sequence number in the journal."""
     attempt: int
-    """Counts from 1."""
+    """The number of this attempt of the call, counted from 1."""
     is_side_effect: bool
+    """True if `Context.side_effect` has made the call, and False for a call of a function."""
 
 
 class ObservedEnd(msgspec.Struct, frozen=True):
     """An execution that has completed, failed or been cancelled."""
 
     workflow: str
+    """The name of the finished execution's workflow."""
     workflow_id: str
+    """The id of the execution that has finished."""
     trace: str
+    """The trace context of the execution's last run: the text that `Observer.submitted` or `Observer.continued` returned."""
     status: Status
+    """The execution's final status: COMPLETED, FAILED or CANCELLED."""
     error: Failure | None
+    """The error with which the execution has ended, or None if there is none."""
     seconds: float
-    """The time since it was submitted."""
+    """The seconds from the execution's submit to its end."""
 
 
 class Observer:
-    """Override the methods that you need, and pass an instance as `NodeConfig.observer`.
+    """The base class for hooks that hear of submits, attempts and finished executions, as for tracing or metrics. Override the
+    methods that you need, and pass an instance as `NodeConfig.observer`.
 
     The methods run on the event loop of the workflows, so they must not block. An exception in one is logged, and changes nothing.
     For a thread's submit inside ``async with``, `submitted` may run on the loop of a client instead, in another thread.
     """
 
     def submitted(self, workflow: str, workflow_id: str, parent_trace: str) -> str | None:
-        """Return a text to record as the trace of a new execution.
+        """Called when an execution is submitted. Return a trace context, as text, to record with the execution, or None.
 
         The submitting process calls this, with the caller's context variables. If no trace comes from there, the process that
         accepts the execution calls it too, so it is not a way to count executions.
@@ -66,7 +77,7 @@ class Observer:
         return None
 
     def continued(self, workflow: str, workflow_id: str, trace: str) -> str | None:
-        """Return the trace for the run that ``continue_as_new`` begins.
+        """Called when ``continue_as_new`` begins a new run. Return a trace context, as text, to record with that run, or None.
 
         Args:
             workflow: the workflow's name.
@@ -76,14 +87,15 @@ class Observer:
         return None
 
     def began(self, call: ObservedCall) -> None:
-        """An attempt begins. The body sees context variables that are set here, unless it runs in a process of its own.
+        """Called when an attempt of a function begins. The function sees context variables that are set here, unless it runs in a
+        process of its own.
 
         Args:
             call: the attempt.
         """
 
     def ended(self, call: ObservedCall, error: BaseException | None) -> None:
-        """The attempt has returned or raised.
+        """Called when an attempt of a function has returned or raised.
 
         Args:
             call: the attempt.
@@ -91,7 +103,7 @@ class Observer:
         """
 
     def finished(self, execution: ObservedEnd) -> None:
-        """The end of an execution is durable.
+        """Called when an execution has completed, failed or been cancelled, once that is durably recorded.
 
         Args:
             execution: which execution has ended, and how.

@@ -84,7 +84,8 @@ class Observations:
         return {name: process.state for name, process in self._processes.items()}
 
     def listen(self, changed: Callable[[], None]) -> Callable[[], None]:
-        """Call ``changed`` after every report and every action. Returns a function that unsubscribes it.
+        """Register a callback that is called whenever a node reports its state, and after every action on the cluster, such as
+        `kill`. Returns a function that unregisters it.
 
         The last call comes just before the cluster closes.
 
@@ -95,7 +96,7 @@ class Observations:
         return lambda: self._listeners.remove(changed) if changed in self._listeners else None
 
     def address(self, node: str) -> NodeAddress:
-        """Where a node listens.
+        """Return the address on which a node listens.
 
         Args:
             node: the node's name.
@@ -111,11 +112,13 @@ class Observations:
         return self._process(node).process_id
 
     def members(self) -> dict[NodeId, dict[NodeId, Member]]:
-        """Each node's last reported view, by observer and then by member."""
+        """Return the members as each node last reported them: ``members()[observer][name]`` is what the node ``observer`` believes
+        about the node ``name``."""
         return {name: dict(process.members) for name, process in self._processes.items()}
 
     def beliefs_about(self, node: str) -> dict[NodeId, MemberStatus | None]:
-        """A node's status according to each other running node; None where it is unknown.
+        """Return the status, such as ALIVE or DEAD, that each other running node believes this node to have. The status is None if
+        the other node does not know it.
 
         Args:
             node: the node's name.
@@ -151,7 +154,8 @@ class Observations:
         return owner
 
     def epoch(self, workflow_id: str) -> int | None:
-        """The epoch counter of an execution's owner, according to the latest reports; None if it has no owner.
+        """Return the epoch of an execution's partition, a counter that grows with each new owner, as the nodes last reported it.
+        Returns None if the partition has no owner.
 
         Args:
             workflow_id: the execution's id.
@@ -164,7 +168,7 @@ class Observations:
         return len(self.owners()) == self._partitions
 
     def ring(self, node: str | None = None) -> PartitionRing:
-        """The routing ring: the ALIVE and SUSPECT members in a node's last view.
+        """Return the hash ring by which a node routes requests: the members that were ALIVE or SUSPECT in that node's last report.
 
         Args:
             node: the node's name; by default, the first running node.
@@ -189,7 +193,8 @@ class Observations:
         return True
 
     def converged(self) -> bool:
-        """Whether each running node sees as alive exactly the running nodes that it can reach, each since its latest restart."""
+        """Whether the nodes' lists of members are up to date: each running node sees as alive exactly the running nodes that it can
+        reach, and knows of their latest restarts."""
         for observer in self.running:
             actual_boots = {name: self._processes[name].boot for name in self.running if self._are_connected(observer, name)}
             members = self._processes[observer].members.values()
@@ -203,10 +208,11 @@ class Observations:
     # Waiting
 
     async def wait_until(self, holds: Callable[[], bool], timeout_s: float = PATIENCE_S) -> None:
-        """Wait until ``holds()``, checking after every report. Raises `TimeoutError`, with all views.
+        """Wait until a condition is true. It is checked whenever a node reports its state. Raises `TimeoutError`, whose message
+        shows each node's view of the members.
 
         Args:
-            holds: the condition.
+            holds: the condition, a callable without arguments.
             timeout_s: the most seconds to wait.
         """
         try:
@@ -216,10 +222,13 @@ class Observations:
                     self._change_event.clear()
                     await self._change_event.wait()
         except TimeoutError:
-            raise TimeoutError(f"it did not come about within {timeout_s:g} s.\n{self._describe_views()}") from None
+            raise TimeoutError(
+                f"the cluster did not reach the expected state within {timeout_s:g} s.\n{self._describe_views()}"
+            ) from None
 
     async def wait_converged(self, timeout_s: float = PATIENCE_S) -> None:
-        """Return when `converged`. Raises `TimeoutError`, with all views.
+        """Wait until each running node sees as alive exactly the running nodes that it can reach: see `converged`. Raises
+        `TimeoutError`, whose message shows each node's view of the members.
 
         Args:
             timeout_s: the most seconds to wait.
@@ -227,7 +236,8 @@ class Observations:
         await self.wait_until(self.converged, timeout_s)
 
     async def wait_believed(self, node: str, status: MemberStatus, timeout_s: float = PATIENCE_S) -> None:
-        """Wait until all other running nodes see a node in this status. Raises `TimeoutError`, with all views.
+        """Wait until all other running nodes see a node in this status. Raises `TimeoutError`, whose message shows each node's view
+        of the members.
 
         Args:
             node: the name of the node in question.
@@ -237,7 +247,8 @@ class Observations:
         await self.wait_until(lambda: set(self.beliefs_about(node).values()) == {status}, timeout_s)
 
     async def wait_owned(self, timeout_s: float = PATIENCE_S) -> None:
-        """Wait until every partition has a running owner. Raises `TimeoutError`, with all views.
+        """Wait until every partition has a running owner. Raises `TimeoutError`, whose message shows each node's view of the
+        members.
 
         Args:
             timeout_s: the most seconds to wait.
@@ -245,7 +256,8 @@ class Observations:
         await self.wait_until(self.owned, timeout_s)
 
     async def wait_balanced(self, timeout_s: float = PATIENCE_S) -> None:
-        """Return when `balanced`. Raises `TimeoutError`, with all views.
+        """Wait until all nodes agree on the members, and every partition is owned by the node that the ring assigns it to. Raises
+        `TimeoutError`, whose message shows each node's view of the members.
 
         Args:
             timeout_s: the most seconds to wait.

@@ -43,10 +43,12 @@ class Stream:
 
 @dataclass(frozen=True, slots=True)
 class MemberChanged:
-    """A member is new, or its status, boot number or address has changed. ``was`` is its old status, or None if it is new."""
+    """An event of `ClusterNode.events`: a member is new, has restarted, or has another status or address."""
 
     member: Member
+    """The member, as it is after the change."""
     was: MemberStatus | None
+    """The member's status before the change, or None if the member is new."""
 
 
 @dataclass(frozen=True, slots=True)

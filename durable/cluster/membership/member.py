@@ -47,28 +47,40 @@ _Counter = Annotated[int, Meta(ge=0, le=COUNTER_MAX)]
 
 
 class MemberStatus(IntEnum):
-    """A member's presumed status. Within one incarnation the higher number wins. The numbers are part of the wire format."""
+    """What a node believes about a member of its cluster. If two claims about a member have the same `Member.incarnation`, the
+    later status in this order wins: ALIVE, SUSPECT, DEAD, LEFT. The numeric values are part of the wire format."""
 
     ALIVE = 0
+    """The member is believed to be running."""
     SUSPECT = 1
+    """The member has failed to answer a probe. It is declared dead unless it shows in time that it is alive."""
     DEAD = 2
+    """The member was suspected, and did not show in time that it is alive."""
     LEFT = 3
+    """The member has announced that it stops, or that it leaves the cluster."""
 
     @property
     def is_live(self) -> bool:
-        """ALIVE or SUSPECT: still probed, still on the ring."""
+        """Whether the status is ALIVE or SUSPECT. Such a member is still probed, and stays on the hash ring."""
         return self <= MemberStatus.SUSPECT
 
 
 class Member(Struct, frozen=True):
-    """A member as this node sees it. ``since`` is when it entered its status, in seconds on this node's clock."""
+    """One node of a cluster, as another node, or the node itself, sees it in its list of members."""
 
     node_id: NodeId
+    """The member's name, unique in its cluster."""
     address: NodeAddress
+    """The address at which other nodes reach the member."""
     status: MemberStatus
+    """Whether the member is believed to be alive, suspected, dead, or to have left."""
     incarnation: int
+    """A counter that the member raises to refute a claim that it is suspect or dead. It starts at 0 after each restart."""
     boot: int
+    """A number that grows with each restart of the member's process, so that news about an earlier process can be ignored."""
     since: float
+    """When the member entered its status, in seconds on the observing node's clock. In a `NodeView`, it is the seconds that have
+    passed since then."""
 
 
 class Claim(Struct, frozen=True, array_like=True):

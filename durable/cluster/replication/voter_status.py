@@ -19,17 +19,15 @@ class Role(StrEnum):
     """A node's role in replicating a cluster's journals."""
 
     VOTER = "voter"
-    """Keeps replicas, votes, and may own partitions."""
+    """The node keeps replicas, counts towards their majorities, and may own partitions."""
     WITNESS = "witness"
-    """Keeps replicas and votes, but never owns a partition."""
+    """The node keeps replicas and counts towards their majorities, but never owns a partition, and so runs no workflows."""
     LEARNER = "learner"
-    """Is not a voter yet. It is admitted once its replicas have caught up."""
+    """The node has joined, and is still copying data. It becomes a voter once its replicas have caught up."""
     NEW_DISK = "new disk"
-    """Has a voter's name but a disk that the voter set does not know, because the old one was lost or cannot be trusted. It is
-    readmitted once the new disk has caught up.
-    """
+    """The node was a voter, but its disk was lost or cannot be trusted. It votes again once its new disk has caught up."""
     MEMBER = "member"
-    """Has not reported a store."""
+    """The node is in the list of members, but has not reported that it has a store, so it keeps no replicas."""
 
 
 def role_of(shared: SharedState, voter_set: VoterSet | None, node: NodeId) -> Role:

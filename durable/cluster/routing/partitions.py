@@ -49,7 +49,7 @@ def first_hash(partition: int, partitions: int = PARTITIONS) -> int:
 
 
 class PartitionRing(HashRing):
-    """A ring on which every key of a partition has the same nodes.
+    """A `HashRing` that divides the keys into a fixed number of partitions, and assigns all keys of a partition to the same nodes.
 
     >>> from durable.cluster import NodeId, PartitionRing
     >>> ring = PartitionRing()
@@ -59,8 +59,8 @@ class PartitionRing(HashRing):
     ('node-2', 'node-2')
 
     Args:
-        virtual_nodes_per_node: as in `HashRing`.
-        partitions: 1 to 65,536.
+        virtual_nodes_per_node: how many positions each node has on the ring.
+        partitions: the number of partitions, 1 to 65,536.
 
     Raises:
         ValueError: a number is out of range.
@@ -73,7 +73,7 @@ class PartitionRing(HashRing):
         self.partitions = partitions
 
     def place(self, key: str) -> int:
-        """The first hash value of the key's partition, in [0, 2**64).
+        """Return the position on the ring from which a key's owner is looked up: the start of the key's partition, in [0, 2**64).
 
         Args:
             key: any text, such as a workflow id.

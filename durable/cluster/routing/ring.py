@@ -42,7 +42,8 @@ NAMES_CACHED = 256
 
 
 def hash_of(key: str) -> int:
-    """The point of a key: an integer in [0, 2**64), the same on every platform and Python (unlike ``hash``).
+    """Return a key's position on the hash ring: an integer in [0, 2**64). Unlike Python's `hash`, it is the same in every process
+    and on every platform.
 
     Args:
         key: any text, such as a workflow id.
@@ -61,7 +62,8 @@ def points_of(node: str, count: int) -> tuple[int, ...]:
 
 
 class HashRing:
-    """Nodes on a circle; ``len(ring)`` is the number of positions (3 nodes with 150 each: 450).
+    """A consistent-hashing ring, which assigns each key to a node. ``len(ring)`` is the number of positions (3 nodes with 150 each:
+    450).
 
     >>> from durable.cluster import HashRing, NodeId
     >>> ring = HashRing()
@@ -91,7 +93,7 @@ class HashRing:
 
     @property
     def nodes(self) -> tuple[NodeId, ...]:
-        """The names on the ring, sorted."""
+        """The names of the nodes on the ring, sorted."""
         return tuple(sorted(self._nodes))
 
     def __len__(self) -> int:
@@ -105,7 +107,7 @@ class HashRing:
         return iter(zip(self._points, self._node_at_point, strict=True))
 
     def add_node(self, node: NodeId) -> None:
-        """Put a node on the ring. 1/(n+1) of the keys move, all of them to it.
+        """Put a node on the ring. If the ring had n nodes, about 1/(n+1) of the keys move, all of them to the new node.
 
         Args:
             node: the node's name.
@@ -132,7 +134,7 @@ class HashRing:
         self._nodes[node] = None
 
     def remove_node(self, node: NodeId) -> None:
-        """Take a node off the ring. Only its keys move, each to the node that was second for it.
+        """Take a node off the ring. Only that node's keys move, each to the next node clockwise.
 
         Args:
             node: the node's name.
@@ -170,7 +172,7 @@ class HashRing:
                 self.add_node(node)
 
     def get_node(self, key: str) -> NodeId:
-        """The owner of a key.
+        """Return the node that owns a key: the first node clockwise from the key's position.
 
         Args:
             key: any text, such as a workflow id.
@@ -216,8 +218,8 @@ class HashRing:
         return distinct_nodes
 
     def place(self, key: str) -> int:
-        """The point on the circle from which a key's owner is looked up, in [0, 2**64). `PartitionRing` snaps
-        it.
+        """Return the position on the ring, in [0, 2**64), from which a key's owner is looked up. Here it is the key's hash; a
+        `PartitionRing` rounds that down to the start of the key's partition.
 
         Args:
             key: any text, such as a workflow id.

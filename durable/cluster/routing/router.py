@@ -32,17 +32,20 @@ from durable.cluster.routing.partitions import PartitionRing, first_hash, partit
 
 @dataclass(frozen=True, slots=True)
 class Local:
-    """This node owns the partition. ``epoch`` is 0 if that is only a guess from the ring."""
+    """The router's answer when this node itself owns the partition."""
 
     epoch: int = 0
+    """The partition's epoch, a counter that grows with each new owner. It is 0 if the owner is only a guess from the hash ring."""
 
 
 @dataclass(frozen=True, slots=True)
 class Remote:
-    """Another node owns the partition."""
+    """The router's answer when another node owns the partition."""
 
     owner: NodeId
+    """The name of the node that is believed to own the partition."""
     epoch: int = 0
+    """The partition's epoch, a counter that grows with each new owner. It is 0 if the owner is only a guess from the hash ring."""
 
 
 Route: TypeAlias = Local | Remote
@@ -74,7 +77,7 @@ class Router:
         """The highest (epoch counter, owner) reported for each partition."""
 
     def partition_of(self, workflow_id: str) -> int:
-        """The partition of an id, in [0, partitions).
+        """Return the number of the partition to which an execution belongs, counted from 0.
 
         Args:
             workflow_id: the execution's id.
@@ -82,7 +85,8 @@ class Router:
         return partition_of(workflow_id, self.ring.partitions)
 
     def route(self, workflow_id: str) -> Route:
-        """The node to ask about a workflow. Raises `EmptyRing`.
+        """Return where to send a request about an execution: `Local` for this node, or `Remote` with the likely owner. Raises
+        `EmptyRing`.
 
         Args:
             workflow_id: the execution's id.
@@ -90,7 +94,8 @@ class Router:
         return self.route_partition(self.partition_of(workflow_id))
 
     def route_partition(self, partition: int) -> Route:
-        """The node to ask about a partition. Raises `EmptyRing`.
+        """Return where to send a request about a partition: `Local` for this node, or `Remote` with the likely owner. Raises
+        `EmptyRing`.
 
         Args:
             partition: the partition's number.
@@ -111,7 +116,7 @@ class Router:
         return self.ring.nodes_from(first_hash(partition, self.ring.partitions), count, f"partition {partition}")
 
     def learn(self, partition: int, owner: NodeId, epoch: int) -> bool:
-        """Record a report of who owns a partition. Returns whether that is news.
+        """Record a report of which node owns a partition. Returns True if the report has changed what the router knows.
 
         Args:
             partition: the partition's number.

@@ -29,7 +29,7 @@ def current_node() -> str:
 
 
 class Gate:
-    """Holds functions halfway until the notebook opens it, in whichever process they run. A new gate is closed.
+    """A barrier that holds running functions, in any process, until the notebook opens it. A new gate is closed.
 
     A function calls ``gate.wait()``. The notebook awaits ``gate.came()``, kills the process, and calls ``gate.open()``.
     """
@@ -65,11 +65,12 @@ class Gate:
         self._note("went")
 
     def open(self) -> None:
-        """Let all functions through, from now on."""
+        """Open the gate: the functions that wait at it continue, and later ones pass without waiting."""
         self._opened.touch()
 
     def close(self) -> None:
-        """Hold functions again, and forget the earlier ones. Call it while none is at the gate."""
+        """Close the gate, so that functions wait at it again, and reset the records that `came` and `went` count. Call it while no
+        function is at the gate."""
         for name in ("open", "came", "went"):
             (self._folder / name).unlink(missing_ok=True)
 
@@ -83,7 +84,7 @@ class Gate:
         return await self._seen("came", times, node)
 
     async def went(self, times: int = 1, node: str | None = None) -> list[str]:
-        """Like `came`, for the functions that have gone through.
+        """Wait until functions have passed through the gate, and return the node of each. Raises `TimeoutError` after 50 seconds.
 
         Args:
             times: how many must have gone through.
@@ -116,8 +117,9 @@ async def refused_appends(cluster: LocalCluster, nodes: int = 0, than: Mapping[s
 
     Args:
         cluster: a running `LocalCluster`.
-        nodes: first wait until this many nodes have refused more writes than in ``than``. Raises `TimeoutError` after 50 seconds.
-        than: an earlier answer.
+        nodes: first wait until this many nodes have refused more writes than they had in the earlier result ``than``. Raises
+            `TimeoutError` after 50 seconds.
+        than: an earlier result of this function, to compare with. By default, the counts are compared with 0.
     """
     before = than or {}
     refusing_count = 0

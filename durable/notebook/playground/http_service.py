@@ -43,9 +43,10 @@ class Service(ChildProcess):
     """An HTTP server in a process that you can kill; `start_service` makes one. It listens at `url`."""
 
     url: str
+    """The address at which the service answers HTTP requests."""
 
     async def ask(self, path: str, body: Any = None) -> Any:
-        """Send a request from the notebook itself, and return the reply.
+        """Send the service a POST request from the notebook, and return the reply.
 
         Args:
             path: the ``path`` that the service's ``respond`` gets.

@@ -30,21 +30,25 @@ HEIR_DELAY_S = 0.25
 
 
 class HostCard(msgspec.Struct, frozen=True, kw_only=True):
-    """A process's description of itself, for the others that use its store."""
+    """A description of a process that has opened a store. `NodeRuntime.host` and `NodeRuntime.guests` return these."""
 
     id: str
-    """Random, because every container has a pid 1."""
+    """A random id for the process. Its pid would not be unique, because every container has a pid 1."""
     pid: int = 0
+    """The process's id in its operating system."""
     machine: str = ""
+    """The name of the machine on which the process runs."""
     program: str = ""
-    """Its command line."""
+    """The command line of the process."""
     began_ms: int = 0
-    """When it began to load its code."""
+    """When the process began to load its code, in milliseconds since 1970."""
     may_host: bool = True
+    """Whether the process may become the host, which runs the store's workflows. False if it has opened the store with
+    ``host=False``."""
     told: bool = False
     """Whether it was opened with ``host=True``."""
     workflows: dict[str, int] = {}
-    """The newest version of each workflow that it has, by name."""
+    """The newest version of each workflow that the process has the code for, by workflow name."""
     versions: frozenset[tuple[str, int]] = frozenset()
     """The name and number of every version that it has. An earlier release leaves this empty."""
     submits: tuple[str, ...] = ()
