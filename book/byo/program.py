@@ -27,7 +27,7 @@ PRINTS_MAX = 300  # in one process of part I, or in one tick of part II
 
 def importable() -> set[str]:
     """Return the names of the modules that only compute. A page gets just the modules that an import statement names."""
-    import __future__, abc, array, ast, base64, binascii, bisect, codecs, collections, contextlib  # noqa: E401, F401, I001
+    import __future__, abc, array, ast, base64, binascii, bisect, builtins, codecs, collections, contextlib  # noqa: E401, F401, I001
     import contextvars, copy, csv, dataclasses, decimal, enum, fractions, functools, graphlib, hashlib  # noqa: E401, F401
     import heapq, hmac, inspect, io, itertools, json, math, numbers, operator, pickle, pprint, random, re  # noqa: E401, F401
     import statistics, string, struct, textwrap, traceback, types, typing, uuid, warnings, weakref, zlib  # noqa: E401, F401
@@ -194,6 +194,8 @@ class Guards:
             vars(copy).update({each: partial(self.captured, vars(real)[each]) for each in PRINTERS.get(real.__name__, ())})
             if real is random:
                 vars(copy).update(self.dice())
+            elif real is builtins:  # an engine may look up an error's class by its name
+                vars(copy).update(self.builtins())
             elif real is uuid:
                 bits = random.Random(f"uuid {self.seed}").getrandbits
                 vars(copy)["uuid4"] = lambda: uuid.UUID(int=bits(128), version=4)

@@ -40,9 +40,10 @@ class Lookups(Run):
         try:
             ring = self.program.instance("Ring", str(process), self, list(nodes))
             if process == BUSY:
-                sys.modules[MODULE].Ring(["node-8", "node-9"])
+                other_ring = sys.modules[MODULE].Ring(["node-8", "node-9"])
                 for key in keys:
                     self.turns = 0
+                    other_ring.owners(key, n)
                     ring.owners(key, 1)
             for key in keys:
                 self.turns = self.prints = 0

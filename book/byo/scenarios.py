@@ -275,6 +275,7 @@ def request(name: str, *args: object) -> Request:
 RESERVE = request("reserve", "lamp")
 CHARGE = request("charge", 42)
 SHIP = request("ship", "a lamp")
+THANK = request("email", "thank you")
 DOZE = request("sleep", 60)
 DEPOSIT = request("receive", "deposit")
 PAYMENT = (Message(10, "m1", "deposit", 42),)
@@ -390,8 +391,10 @@ SCENARIOS = {
             kills=1,
         ),
         Scenario(
-            "Two branches each wait for a deposit. A third sleeps twice, and a fourth does nothing. Then two more sleep for 60 s.",
-            branches("shipped", [[DEPOSIT], [DEPOSIT, RESERVE], [request("sleep", 15)] * 2, []], [[DOZE], [DOZE]], [[CHARGE]]),
+            "Two branches each wait for a deposit, one sleeps twice, and one does nothing. Two more gathers follow, with calls.",
+            branches(
+                "shipped", [[DEPOSIT], [DEPOSIT, RESERVE], [request("sleep", 15)] * 2, []], [[DOZE], [DOZE, THANK]], [[CHARGE]]
+            ),
             mail=(*PAYMENT, Message(20, "m2", "deposit", 7)),
             brief=True,
         ),

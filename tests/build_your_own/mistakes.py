@@ -186,6 +186,9 @@ MISTAKES = {
     "two branches get the same message": Mistake(8, "each wait for a deposit", {
         '[intent["step"] for intent in receives].index(step)':
         'sum(each["time"] < self.journal.find(kind="intent", step=step)[0]["time"] for each in receives)'}),
+    "each gather counts its keys afresh": Mistake(8, "never done", {
+        KEY: 'f"{self.name}/{step - self.first_step}"', "results = {}": "results = {}; self.first_step = self.steps",
+        "self.steps = 0": "self.steps = self.first_step = 0"}),
     "hash modulo the number of nodes": Mistake(9, "from one old node to another", {OWNERS: MODULO + OWNERS}),
     "the ring uses `hash`": Mistake(9, "Another process", {"int.from_bytes(hashlib.sha256(text.encode()).digest())": "hash(text)"}),
     "one point for each node": Mistake(9, "100 to 300", {"POINTS = 100": "POINTS = 1"}),
@@ -198,6 +201,9 @@ MISTAKES = {
     "all rings share their points": Mistake(9, "node-8", {
         "self.points = sorted(": "self.points += sorted(", "range(POINTS))": "range(POINTS)); self.points.sort()",
         'virtual nodes."""': 'virtual nodes."""; points = []'}),
+    "all rings share what they remember": Mistake(9, "node-", {
+        "def owners(self, key, n):": REMEMBERS, "vars(self).setdefault(key,": "self.known.setdefault((key, n),",
+        'virtual nodes."""': 'virtual nodes."""; known = {}'}),
     "owners are remembered without their number": Mistake(9, "3 different nodes", {"def owners(self, key, n):": REMEMBERS}),
     "no answer means dead": Mistake(10, "is alive", {"[incarnation, SUSPECT]": "[incarnation, DEAD]"}),
     "no incarnation numbers": Mistake(10, "as dead", {"[news[0] + 1, ALIVE]": "[0, ALIVE]"}),

@@ -216,6 +216,7 @@ def test_final_stage_fails_if_any_part_is_faulty(files: dict[str, str], words: s
         ("from os import environ\nenviron['HOME']", "uses `os`"),
         ("from time import *", "uses `time`"),
         ("from pathlib import Path\nclass Mine(Path): pass", "uses `pathlib`"),
+        ("import builtins\nbuiltins.open('journal')", "opens a real file"),
         ("import io\nio.open('journal')", "opens a real file"),
         ("from codecs import open\nopen('journal')", "opens a real file"),
     ],
@@ -236,8 +237,9 @@ def test_a_broken_file_gets_a_verdict(stage: int, source: str, words: str, capfd
         "import csv, io\nassert next(csv.reader(io.StringIO('a,b'))) == ['a', 'b']",
         "import decimal, fractions, statistics\nassert statistics.mean([decimal.Decimal(1)]) == fractions.Fraction(1)",
         "import pickle, random\nassert pickle.loads(pickle.dumps(random.Random(1))).random() == random.Random(1).random()",
+        "import builtins\nassert getattr(builtins, 'ValueError') is ValueError",
     ],
-    ids=["unused", "used elsewhere", "text", "numbers", "dice"],
+    ids=["unused", "used elsewhere", "text", "numbers", "dice", "builtins"],
 )
 def test_an_import_that_reaches_nothing_outside_costs_no_stage(lines: str) -> None:
     verdict = verdict_on(1, f"{solution(1)}\n{lines}\n")
