@@ -393,7 +393,10 @@ SCENARIOS = {
         Scenario(
             "Two branches each wait for a deposit, one sleeps twice, and one does nothing. Two more gathers follow, with calls.",
             branches(
-                "shipped", [[DEPOSIT], [DEPOSIT, RESERVE], [request("sleep", 15)] * 2, []], [[DOZE], [DOZE, THANK]], [[CHARGE]]
+                "shipped",
+                [[request("echo"), DEPOSIT], [DEPOSIT, RESERVE], [request("sleep", 15)] * 2, []],
+                [[DOZE], [DOZE, THANK]],
+                [[CHARGE]],
             ),
             mail=(*PAYMENT, Message(20, "m2", "deposit", 7)),
             brief=True,

@@ -14,7 +14,7 @@ from support.memory_nodes import in_virtual_time
 pytest.importorskip("pydantic_ai", reason="agents need Pydantic AI (durable-book[pydantic-ai])")
 
 from pydantic_ai import Agent
-from pydantic_ai.concurrency import AbstractConcurrencyLimiter, ConcurrencyLimit, ConcurrencyLimiter
+from pydantic_ai.concurrency import ConcurrencyLimit, ConcurrencyLimiter
 from pydantic_ai.exceptions import ModelRateLimitError, UserError
 from pydantic_ai.models.test import TestModel
 
@@ -104,6 +104,15 @@ async def test_a_full_queue_is_refused_within_one_execution():
 
 
 @in_virtual_time
+async def test_a_limiter_without_a_queue_still_refuses_the_runs_of_other_executions():
+    research = asking(Browser().agent(max_concurrency=ConcurrencyLimit(1, max_queued=0)))
+    async with durable.open("memory:") as runtime:
+        await runtime.submit(research)
+        with pytest.raises(durable.WorkflowFailed, match="exceeds max_queued"):
+            await (await runtime.submit(research))
+
+
+@in_virtual_time
 async def test_a_nested_run_gets_pydantic_ais_error_instead_of_waiting():
     agent = Browser().agent(max_concurrency=1)
 
@@ -119,16 +128,14 @@ async def test_a_nested_run_gets_pydantic_ais_error_instead_of_waiting():
 
 @in_virtual_time
 async def test_a_limiter_of_ones_own_is_used_as_it_is_with_a_warning(caplog):
-    class Counting(AbstractConcurrencyLimiter):
+    class Counting(ConcurrencyLimiter):
         runs = 0
 
-        async def acquire(self, source):
-            self.runs += 1
-
         def release(self):
-            pass
+            self.runs += 1
+            super().release()
 
-    research = asking(Browser().agent(max_concurrency=(limiter := Counting())))
+    research = asking(Browser().agent(max_concurrency=(limiter := Counting(1))))
     async with durable.open("memory:") as runtime:
         await (await runtime.submit(research))
     assert limiter.runs
