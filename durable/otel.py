@@ -62,9 +62,11 @@ class Tracing(Observer):
 
     - No span covers a whole workflow, because it would be lost with its process.
     - ``continue_as_new`` begins a new trace that links to the old one.
-    - A body with ``executor="process"`` gets a span, but cannot see it.
-    - A span that the workflow's own code makes joins the trace, and is dropped if it begins during a replay. Do not keep such a
-      span open across a wait: it ends when the execution is parked.
+    - A function with ``executor="process"`` gets a span for each attempt too. But its code runs in another process, where that span
+      is not the current span.
+    - A span that the workflow's own code makes becomes part of the execution's trace, unless it begins during a replay, in which
+      case it is dropped. Do not keep such a span open while the workflow waits: the runtime may unload a waiting execution from
+      memory, and that ends the span.
     - A process that is killed never reports the span of the attempt that it was running.
     """
 

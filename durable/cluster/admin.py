@@ -103,9 +103,10 @@ class NodeView(Displayed, msgspec.Struct, frozen=True):
     """One node's view of its cluster: the members, their roles, and the node's own counts. `ask_node` and `ClusterNode.view` return
     one.
 
-    ``health`` runs from 0 for a node that is well to 8 for one whose probes keep failing. ``roles`` covers every member and every
-    voter, and ``copies`` is about the node itself; a node without a storage has neither. ``cluster_name`` is empty if the node is
-    too old to send it. ``cluster_id`` distinguishes clusters of the same name, and is empty until the node belongs to one.
+    ``health`` runs from 0 for a node that is well to 8 for one whose probes (its checks that other members are alive) keep failing.
+    ``roles`` gives the role of every member and of every voter (a node that was admitted to keep replicas), and ``copies`` counts
+    the node's own replicas. A node without a storage has neither. ``cluster_name`` is empty if the node's release is too old to
+    send it. ``cluster_id`` distinguishes clusters of the same name, and is empty until the node belongs to one.
     """
 
     node_id: NodeId
@@ -147,8 +148,8 @@ class NodeView(Displayed, msgspec.Struct, frozen=True):
         return [member.node_id for member in self.members if member.status is MemberStatus.LEFT and member.node_id in self.voters]
 
     def status_of(self, member: Member) -> str:
-        """Return a member's status as a word to display, such as "ALIVE". A voter that has shut down in good order is expected
-        back, so it is "STOPPED" and not "LEFT".
+        """Return a member's status as a word to display, such as "ALIVE". A voter (a node that keeps replicas) that has shut down
+        in good order is expected back, so its word is "STOPPED" and not "LEFT".
 
         Args:
             member: a member of this view.
@@ -188,8 +189,9 @@ async def ask_node(
         cluster_name: the cluster's name.
 
     Raises:
-        Unreachable: nobody answers there, or nobody with this key and cluster name.
-        ProtocolError: something else answers there.
+        Unreachable: no node answers at that address. A node whose secret key or cluster name differs from the given one does not
+            answer.
+        ProtocolError: a program that is not a node answers at that address.
     """
     node_address = NodeAddress.parse(address) if isinstance(address, str) else address
     secrets = [part.strip() for part in secret_key.split(",")] if isinstance(secret_key, str) else list(secret_key or ())

@@ -59,7 +59,7 @@ class ClusterConfig:
     (7802, '127.0.0.1', 5.0)
 
     Raises:
-        ValueError: a value is out of range, or the node binds a wildcard and advertises no address.
+        ValueError: a value is out of range, or ``bind_address`` is a wildcard such as 0.0.0.0 and ``advertise_address`` is not set.
     """
 
     node_id: NodeId | str
@@ -89,8 +89,8 @@ class ClusterConfig:
     """The least time, in seconds, that a member suspected of being dead has to show that it is alive, before it is declared dead.
     Other nodes take over its partitions sooner, after three gossip intervals of silence."""
     dead_timeout: float = 30.0
-    """How many seconds a dead member stays in the list of members. It remains one of the voters, the nodes that keep replicas, for
-    longer."""
+    """How many seconds a dead member stays in the list of members. Even after that, it still counts for a while as a voter, that
+    is, as one of the nodes that keep replicas."""
     virtual_nodes_per_node: int = 150
     """How many positions each node has on the hash ring. More positions spread the load more evenly. Fixed when the cluster is
     founded."""
@@ -147,7 +147,7 @@ class ClusterConfig:
     @classmethod
     def default(cls, node_id: NodeId | str = "node-1", **changes: Any) -> ClusterConfig:
         """Return the default settings. With them, a dead node is noticed within seconds, and each node sends about two packets a
-        second for that.
+        second to detect failures.
 
         Args:
             node_id: the node's name.

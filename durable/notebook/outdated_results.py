@@ -16,9 +16,9 @@ from durable.notices.watcher import Watcher
 async def outdated(handles: Iterable[WorkflowHandle[Any] | BlockingHandle[Any]]) -> list[str]:
     """Return the ids of the completed executions whose results come from code that has been edited since.
 
-    Submit those with ``again=True`` to compute them afresh. Only code that ran in a notebook's kernel is known, so an execution
-    that ran on a cluster or in another program is never returned, and neither is an id that has never run.
-    Raises `NotAllowedHere` outside a notebook.
+    Submit those with ``again=True`` to compute them afresh. The library can compare only code that ran in a notebook's kernel, so
+    an execution that ran on a cluster or in another program is never returned, and neither is an id that has never run. Raises
+    `NotAllowedHere` outside a notebook.
 
     Args:
         handles: the executions to check, from a runtime that is open.

@@ -57,9 +57,9 @@ class StoppedFrame:
 class Stopped:
     """A workflow stopped in the middle of a replay. Made by `debug`.
 
-    ``frames`` lists the user's functions, grouped by task in order of creation, outermost first. It is empty if the
-    workflow has returned. ``locals`` belongs to the innermost function of the workflow's own task. ``now``, ``state`` and
-    ``waits_for`` are what `Context` shows at this point.
+    ``frames`` lists the stack frames of your own functions. They are grouped by task, in the order in which the tasks were created,
+    and each task's outermost function comes first. The list is empty if the workflow has returned. ``locals`` belongs to the
+    innermost function of the workflow's own task. ``now``, ``state`` and ``waits_for`` are what `Context` shows at this point.
 
     The workflow's coroutines are closed when this object is garbage-collected.
     """
@@ -120,7 +120,7 @@ class Stopped:
 
 
 def debug(journal: str, at: int | None = None, workflow: Workflow[Any, Any] | str | None = None) -> Stopped:
-    """Replay an exported journal up to one operation, and return the stopped workflow.
+    """Replay an exported journal up to a chosen operation, and return the workflow as a `Stopped`, whose variables you can inspect.
 
     Raises `NonDeterminismError` if the code differs from the journal before that point, and `WorkflowError` for a position
     that the journal does not have.

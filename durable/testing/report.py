@@ -43,7 +43,7 @@ class StepLine(msgspec.Struct, frozen=True, kw_only=True):
 class CrashReport(msgspec.Struct, frozen=True, kw_only=True):
     """The result of `crash_everywhere`.
 
-    ``writes`` and ``ending`` describe the undisturbed run, and ``crashes`` counts the runs with a crash. ``problems`` has a
+    ``writes`` and ``ending`` describe the run without a crash, and ``crashes`` counts the runs with a crash. ``problems`` has a
     sentence for each difference or violation found.
     """
 
@@ -69,7 +69,8 @@ class CrashReport(msgspec.Struct, frozen=True, kw_only=True):
         return not self.problems
 
     def check(self) -> CrashReport:
-        """Return this report if it is `ok`. Otherwise raise `AssertionError` with the problems and the table."""
+        """Return this report if it is `ok`. Otherwise raise `AssertionError` with a message that lists the problems and the
+        report's table of steps."""
         if not self.ok:
             raise AssertionError(str(self))
         return self

@@ -55,20 +55,23 @@ def app(
 
     Args:
         orders: the result of `durable.open` or `durable.connect`; or a runtime, node or client on the server's event loop.
-        allow: gets each Starlette ``Request`` and returns whether to answer it; it may be async. Only a POST changes anything.
+        allow: a function, plain or async, that gets each Starlette ``Request`` and returns whether to answer it. Only POST requests
+            change anything.
         token: a secret of 16 characters or more. A browser presents it once as ``?token=...``, a program as a bearer token.
-        metrics_token: another such secret, for Prometheus. As a bearer token it reads ``/metrics``, and nothing else.
+        metrics_token: a second secret of 16 characters or more, for Prometheus. Sent as a bearer token, it gives access to
+            ``/metrics``, and to nothing else.
         name: what the web UI calls the store.
 
     Edge cases:
 
-    - All text is escaped, the browser is told to run no inline script, and a page of another origin cannot press a button. Apart
-      from updating itself, the web UI works without JavaScript.
-    - A list reads only the newest rows of an index. A search reads further back, in short requests, and counts that are not ready
-      show as dots. The chart covers the latest 300 failures.
+    - All text is escaped, the browser is told to run no inline script, and a page from another origin cannot trigger the UI's
+      actions (cross-site request forgery). Apart from updating itself, the web UI works without JavaScript.
+    - A list of executions reads only the newest rows of the store's index. A search reads further back, in a series of short
+      requests. A count that is still being computed is shown as dots. The chart covers the latest 300 failures.
     - The page of one execution reads its whole journal, and shows a hundred steps at a time.
-    - A journal does not record that the workflow stopped waiting for a step. The web UI works that out for ``receive(timeout=…)``
-      and ``ctx.first``; any other abandoned step may show as under way until the execution ends.
+    - A journal does not record that the workflow stopped waiting for a step. The web UI can infer this for ``receive(timeout=…)``
+      and ``ctx.first``. Any other step that the workflow has stopped waiting for may be shown as in progress until the execution
+      ends.
     """
     if not isinstance(orders, Client | Opening):
         raise TypeError(f"the web UI takes the result of durable.open or durable.connect, not a {type(orders).__name__}")

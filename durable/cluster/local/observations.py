@@ -84,8 +84,8 @@ class Observations:
         return {name: process.state for name, process in self._processes.items()}
 
     def listen(self, changed: Callable[[], None]) -> Callable[[], None]:
-        """Register a callback that is called whenever a node reports its state, and after every action on the cluster, such as
-        `kill`. Returns a function that unregisters it.
+        """Register a callback that is called whenever a node tells this `LocalCluster` of a change in its members or partitions,
+        and after every action on the cluster, such as `kill`. Returns a function that unregisters it.
 
         The last call comes just before the cluster closes.
 
@@ -112,13 +112,13 @@ class Observations:
         return self._process(node).process_id
 
     def members(self) -> dict[NodeId, dict[NodeId, Member]]:
-        """Return the members as each node last reported them: ``members()[observer][name]`` is what the node ``observer`` believes
-        about the node ``name``."""
+        """Return each node's list of members, as the node last sent it to this `LocalCluster`: ``members()[observer][name]`` is
+        what the node ``observer`` believes about the node ``name``."""
         return {name: dict(process.members) for name, process in self._processes.items()}
 
     def beliefs_about(self, node: str) -> dict[NodeId, MemberStatus | None]:
-        """Return the status, such as ALIVE or DEAD, that each other running node believes this node to have. The status is None if
-        the other node does not know it.
+        """Return the status, such as ALIVE or DEAD, that each other running node believes ``node`` to have. The status is None if
+        the other node does not know of ``node``.
 
         Args:
             node: the node's name.
@@ -131,8 +131,9 @@ class Observations:
         return status_by_observer
 
     def owners(self) -> dict[int, tuple[NodeId, int]]:
-        """Each partition's owner and epoch counter, as the running nodes last reported them. A former owner that was paused or
-        cut off may still claim a partition, so the higher epoch wins.
+        """Return each partition's owner and epoch (a counter that grows with each new owner), according to the running nodes. A
+        former owner that was paused or cut off may still claim a partition. If two nodes claim one, the claim with the higher epoch
+        is returned.
         """
         claim_by_partition: dict[int, tuple[NodeId, int]] = {}
         for node in self.running:
@@ -145,7 +146,8 @@ class Observations:
         return dict(sorted(claim_by_partition.items()))
 
     def owner(self, workflow_id: str) -> NodeId | None:
-        """The node that runs an execution, according to the latest reports; None if it has no owner.
+        """Return the node that runs an execution, as far as this `LocalCluster` has heard from its nodes. Returns None if the
+        execution's partition has no owner.
 
         Args:
             workflow_id: the execution's id.
@@ -154,8 +156,8 @@ class Observations:
         return owner
 
     def epoch(self, workflow_id: str) -> int | None:
-        """Return the epoch of an execution's partition, a counter that grows with each new owner, as the nodes last reported it.
-        Returns None if the partition has no owner.
+        """Return the epoch of an execution's partition, a counter that grows with each new owner, as far as this `LocalCluster` has
+        heard from its nodes. Returns None if the partition has no owner.
 
         Args:
             workflow_id: the execution's id.
@@ -168,7 +170,8 @@ class Observations:
         return len(self.owners()) == self._partitions
 
     def ring(self, node: str | None = None) -> PartitionRing:
-        """Return the hash ring by which a node routes requests: the members that were ALIVE or SUSPECT in that node's last report.
+        """Return the hash ring by which a node routes requests. The ring holds the members that the node believes to be ALIVE or
+        SUSPECT, according to the latest list of members that the node has sent to this `LocalCluster`.
 
         Args:
             node: the node's name; by default, the first running node.
@@ -208,8 +211,8 @@ class Observations:
     # Waiting
 
     async def wait_until(self, holds: Callable[[], bool], timeout_s: float = PATIENCE_S) -> None:
-        """Wait until a condition is true. It is checked whenever a node reports its state. Raises `TimeoutError`, whose message
-        shows each node's view of the members.
+        """Wait until a condition is true. It is checked whenever a node tells this `LocalCluster` of a change in its members or
+        partitions. If the time runs out, raises `TimeoutError`, whose message shows each node's view of the members.
 
         Args:
             holds: the condition, a callable without arguments.

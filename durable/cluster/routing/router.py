@@ -86,7 +86,7 @@ class Router:
 
     def route(self, workflow_id: str) -> Route:
         """Return where to send a request about an execution: `Local` for this node, or `Remote` with the likely owner. Raises
-        `EmptyRing`.
+        `EmptyRing` if no node is on the hash ring.
 
         Args:
             workflow_id: the execution's id.
@@ -95,7 +95,7 @@ class Router:
 
     def route_partition(self, partition: int) -> Route:
         """Return where to send a request about a partition: `Local` for this node, or `Remote` with the likely owner. Raises
-        `EmptyRing`.
+        `EmptyRing` if no node is on the hash ring.
 
         Args:
             partition: the partition's number.
@@ -116,12 +116,12 @@ class Router:
         return self.ring.nodes_from(first_hash(partition, self.ring.partitions), count, f"partition {partition}")
 
     def learn(self, partition: int, owner: NodeId, epoch: int) -> bool:
-        """Record a report of which node owns a partition. Returns True if the report has changed what the router knows.
+        """Tell the router that a node is said to own a partition. Returns True if this has changed what the router knows.
 
         Args:
             partition: the partition's number.
             owner: the node that is said to own it.
-            epoch: the counter of that owner's epoch.
+            epoch: the partition's epoch under that owner: a counter that grows with each new owner.
         """
         claim = (epoch, owner)
         highest_claim = self._claim_by_partition.get(partition)

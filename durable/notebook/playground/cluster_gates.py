@@ -31,7 +31,8 @@ def current_node() -> str:
 class Gate:
     """A barrier that holds running functions, in any process, until the notebook opens it. A new gate is closed.
 
-    A function calls ``gate.wait()``. The notebook awaits ``gate.came()``, kills the process, and calls ``gate.open()``.
+    Use it to kill a process in the middle of a function. The function calls ``gate.wait()``. The notebook awaits ``gate.came()``,
+    which returns once the function is waiting, then kills the process, and calls ``gate.open()``.
     """
 
     def __init__(self) -> None:
@@ -53,8 +54,9 @@ class Gate:
         """Block until the gate is open. Call it in a plain `def` function, which has a thread to wait in.
 
         Args:
-            timeout: after this many seconds, the function goes through although the gate is closed. Pass None, for no limit,
-                if a later cell opens the gate: the reader may take a break.
+            timeout: the most seconds to wait. After that, the call returns without an error, even if the gate is still closed. None
+                means no limit. Pass None if a later notebook cell opens the gate, because any amount of time may pass before
+                someone runs that cell.
         """
         self._note("came")
         until = math.inf if timeout is None else time.monotonic() + timeout
@@ -117,8 +119,8 @@ async def refused_appends(cluster: LocalCluster, nodes: int = 0, than: Mapping[s
 
     Args:
         cluster: a running `LocalCluster`.
-        nodes: first wait until this many nodes have refused more writes than they had in the earlier result ``than``. Raises
-            `TimeoutError` after 50 seconds.
+        nodes: before returning, wait until this many nodes have a higher count than they have in ``than``. Raises `TimeoutError`
+            after 50 seconds.
         than: an earlier result of this function, to compare with. By default, the counts are compared with 0.
     """
     before = than or {}
