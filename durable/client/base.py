@@ -118,9 +118,10 @@ class Client:
     ) -> WorkflowHandle[Any]:
         """Start an execution; returns when it is durable.
 
-        A submit is safe to repeat: the same id, workflow and input return the existing execution. The same id with another
-        workflow or input raises `WorkflowAlreadyExists`. Also raises `Overloaded` past ``max_pending``, `NotRegistered`, or
-        `EncodingError` if the input cannot be recorded or does not fit. In these cases, nothing is started.
+        A submit is safe to repeat: the same id, workflow and input return the existing execution. The same id with another workflow
+        or input raises `WorkflowAlreadyExists`. It also raises `Overloaded` if there are too many unfinished executions
+        (`NodeConfig.max_pending`), `NotRegistered` if the workflow is unknown, and `EncodingError` if the input cannot be recorded
+        or does not fit the workflow's input type. In these cases, nothing is started.
 
         Args:
             workflow: the workflow, or its name. A name stands for the newest version.
@@ -133,25 +134,26 @@ class Client:
             labels: up to 32 names and values, all `str`, by which `list` and `latest` find the execution.
             again: if the execution has finished or was purged, start a new run under its id, which replaces the old one. If it has
                 not finished, leave it running, whatever its input.
-            send: a channel and a value. The message is recorded together with the start, or goes to the run under way. With
-                ``again=True``, a run that ends without having read the message is followed by another run. Raises `MailRefused`.
+            send: a message for the execution, as a pair of a channel and a value. It is recorded together with the start, or goes
+                to the run that is already in progress. With ``again=True``, a run that ends without having read the message is
+                followed by another run. Raises `MailRefused` if the message is not accepted.
             key: a deduplication key for a submit with ``again=True`` or ``send=``. Another submit with this key does nothing, for
                 at least a week.
 
         Edge cases:
 
-        - A ``key`` is remembered through a purge; the handle then raises `WorkflowNotFound`. The keys of `WorkflowHandle.send` also
-          carry over from one run to the next, so do not reuse them.
-        - The library makes up a key for its own repetitions, as after a failover. If it gives up, ``OutcomeUnknown.request_id`` is
-          that key.
+        - A ``key`` is remembered even after its execution is purged. A submit with that key then returns a handle that raises
+          `WorkflowNotFound`. The keys of `WorkflowHandle.send` also carry over from one run to the next, so do not reuse them.
+        - The library generates a key so that it can safely repeat the submit itself, for example after a failover. If it gives up,
+          it raises `OutcomeUnknown`, whose ``request_id`` is that key.
         - In a cluster, if an id's first run began without ``again``, a node whose replica lags may briefly return that run's
           result.
-        - On PostgreSQL, a submit is accepted even if no worker answers. If a worker later refuses its message or its input, that
-          worker logs a warning. With ``again``, no run starts then, and ``result`` still returns the previous run's result.
-        - With ``again``, a message starts at most one run. If that run leaves it unread, the run of the next submit reads it first.
-          The next run waits for any function that the previous run has left running.
+        - On PostgreSQL, a submit is accepted even if no worker answers. If a worker later refuses the submit's message or input,
+          that worker logs a warning. With ``again``, no run starts then, and ``result`` still returns the previous run's result.
+        - With ``again``, a message starts at most one run. If that run leaves the message unread, the run that the next submit
+          starts reads it first. The next run waits for any function that the previous run has left running.
         - With ``again`` but without ``send``, nothing starts while a run is in progress, even if it is about to end. But if that
-          run is handling an exception and then fails, a new run follows.
+          run is handling an exception when the submit arrives, and then fails, a new run follows.
         """
         if unknown:
             refuse_keywords(unknown)
@@ -174,10 +176,12 @@ class Client:
     async def submit_many(
         self, workflow: Workflow[Any, Any] | str, inputs: Inputs[Any], **keywords: Unpack[SubmitKeywords]
     ) -> Sequence[WorkflowHandle[Any]]:
-        """Start many executions, hundreds in one commit. Returns their handles, in order, when all are durable.
+        """Start many executions, writing hundreds of them to the store at a time. Returns their handles, in order, when all are
+        durable.
 
         It is not atomic, but it is safe to repeat: after an error or a crash, call it again with the same inputs. It stops at the
-        first submit that fails, for example with `Overloaded` at ``max_pending``, and raises that error with a note of the id.
+        first submit that fails, for example with `Overloaded` at ``max_pending``, and raises that error with a note that names the
+        workflow id.
 
         Args:
             workflow: the workflow, or its name.
@@ -255,11 +259,13 @@ class Client:
     ) -> None:
         """Make, change or end a schedule in this store; returns when that is durable. See `durable.schedule`.
 
-        The schedule lasts until it is ended, whether or not this process does. Executions that it has started go on after that. If
-        a worker's code declares the same name, that declaration returns when the worker next starts.
+        To end a schedule, pass None as the workflow: ``runtime.schedule(name, None)``. Until then, the schedule stays in the store,
+        even after this process exits. Ending it does not stop the executions that it has already started. If a worker's code
+        declares a schedule of the same name with `durable.schedule`, the declared schedule replaces your change when that worker
+        next starts.
 
-        A client without the code gives the workflow's name, and a worker checks it. On PostgreSQL, the call therefore waits for a
-        worker.
+        A client that does not have the workflow's code passes the workflow's name, and a worker checks that it has a workflow of
+        that name. On PostgreSQL, the call therefore waits until a worker answers.
         """
         from durable.workflows.schedules import declaration
 
@@ -274,19 +280,21 @@ class Client:
 
         Args:
             name: the schedule's name.
-            at: the scheduled time that the execution stands for. If that time already has an execution, you get it; if that was
-                purged within the last hour, this raises `WorkflowAlreadyExists`. Without ``at``, every call starts an execution.
+            at: the scheduled time that the execution stands for. If that time already has an execution, you get its handle; if that
+                execution was purged within the last hour, this raises `WorkflowAlreadyExists`. Without ``at``, every call starts an
+                execution.
         """
         from durable.client import scheduling
 
         return self.handle(await scheduling.trigger(self._desk, self._entropy, name, at))
 
     async def backfill(self, name: str, since: datetime, until: datetime | None = None) -> Sequence[WorkflowHandle[Any]]:
-        """Start a schedule's workflow for each of its past times, at most 10,000, and return the handles, oldest first.
+        """Start a schedule's workflow once for each scheduled time in a past period (at most 10,000 times), and return the handles,
+        oldest first.
 
-        The executions are submitted one by one, and do not wait for each other. A time whose execution is in the store does not run
-        again. **A time runs again if its execution was purged over an hour ago, or ran before ``cron`` or ``zone`` changed.** The
-        log warns of both.
+        The executions are submitted one by one, and do not wait for each other. A scheduled time is skipped if its execution is
+        still in the store. **The work for a scheduled time is done again if its execution was purged over an hour ago, or ran
+        before the schedule's ``cron`` or ``zone`` changed.** A warning is logged in both cases.
 
         Args:
             name: the schedule's name.
@@ -295,10 +303,13 @@ class Client:
 
         Edge cases:
 
-        - The store remembers a purged id for a week. After that, the warning rests on a guess: it also covers a time that was only
-          missed, if that precedes every completed execution that is kept, and it overlooks what an earlier backfill has run.
-        - Three or more runs that `trigger` has started for other times can look like those of another ``cron``.
-        - A folder's host or a cluster's node of an earlier release cannot answer the check, so the log gets no warning.
+        - The store remembers a purged id for a week. After that, the library has to guess whether a scheduled time has already run.
+          It then also warns about a time that never ran, if that time is earlier than every completed execution still in the store.
+          And it does not warn about times that an earlier backfill has run.
+        - If `trigger` has started three or more runs at times outside the timetable, the warning may mistake them for the runs of
+          an earlier ``cron``.
+        - No warning is logged if the process that runs a folder's workflows, or a cluster's node, uses an earlier release of the
+          library that cannot check for repeated work.
         """
         from durable.client import scheduling
 
@@ -316,10 +327,10 @@ class Client:
         """Return a page of executions, ordered by partition and id.
 
         If there are further executions, the page's attribute ``more`` is its last id: pass that as ``after=`` to get the next page.
-        If you gave neither ``limit`` nor ``after``, a warning in the log says so too.
+        If you gave neither ``limit`` nor ``after``, a warning in the log also says that there are more.
 
-        If part of a cluster is down, it returns what it can reach, and names the other partitions in ``missing``. Raises
-        `NoQuorum` if no partition answers.
+        If part of a cluster is down, this returns the executions that it can reach, and the page's attribute ``missing`` names the
+        partitions that did not answer. Raises `NoQuorum` if no partition answers.
 
         Args:
             status: only executions with this status.
@@ -367,8 +378,9 @@ class Client:
 
         Edge cases:
 
-        - A search by time, workflow, status or label does not slow as the store grows. Three kinds do, because they also read
-          executions that do not match: by ``text``, for failures with a label, and by label on encrypted PostgreSQL.
+        - A search by time, workflow, status or label does not get slower as the store grows. Three kinds of search do, because they
+          also read executions that do not match: a search by ``text``, a search for failures with a label, and a search by label in
+          an encrypted PostgreSQL store.
         """
         check_number("limit", limit, least=1)
         for name, value in (("workflow", workflow), ("text", text), ("before", before)):
@@ -385,7 +397,8 @@ class Client:
         return await self._desk.ask(Count(None))
 
     async def versions(self) -> Versions:
-        """Return the versions and patches that unfinished executions and schedules need. Code that is not listed can be retired.
+        """Return the workflow versions and the patches (see `Context.patched`) that unfinished executions and schedules need. You
+        can delete the code of those that are not listed.
 
         It reads every unfinished execution. Raises a `ClusterError` if part of a cluster does not answer.
         """
@@ -395,7 +408,8 @@ class Client:
         return summed([*await self._desk.ask(VersionsInUse(None)), *of_schedules])
 
     async def limits(self) -> LimitQueues:
-        """Return the limits that work is running under or waiting for: the queue of each, and the executions that hold its permits.
+        """Return the state of each `Limit` that work is running under or waiting for: how much work waits in its queue, and which
+        executions it currently lets run.
 
         If part of a cluster does not answer, the result names those partitions in ``missing``.
         """
@@ -404,8 +418,9 @@ class Client:
         return await limit_queues(self._desk, loop_clock_ms())
 
     async def workers(self) -> Workers:
-        """Return the processes that run workflows or serve labels, with their versions. The result also has the queue of each
-        label in ``labels``, and in ``warnings`` each stalled worker, and each label or needed version that no worker has.
+        """Return the processes that run workflows, or that run the functions with a routing label (``@function(on="gpu")``), and
+        the workflow versions that each has. The result's attribute ``labels`` has the queue of calls for each routing label. Its
+        attribute ``warnings`` names each worker that cannot do its work, and each label or needed version that no worker has.
 
         Like `versions`, it reads every unfinished execution.
         """
@@ -424,17 +439,18 @@ class Client:
         labels: Mapping[str, str] | None = None,
         detached: bool = False,
     ) -> Retried:
-        """Retry every execution that matches, once, oldest first. See `NodeRuntime.latest`.
+        """Retry every execution that matches, once, oldest first. The filters are those of `NodeRuntime.latest`.
 
-        One refusal does not stop the other retries: `Retried.refused` lists the refusals. A child is retried through its parent, if
-        that matches too. Any other child is refused, because its parent may have compensated for the failure; the execution of a
-        schedule is an exception. A schedule that was ended is refused too.
+        If one execution cannot be retried, the others still are: `Retried.refused` lists the refusals. If a child and its parent
+        both match, retrying the parent retries the child. Any other child is refused, because its parent may have compensated for
+        the failure. That rule does not apply to an execution that a schedule has started. A schedule itself is refused if it was
+        ended.
 
         Args:
             status: only executions with this status.
             from_start: begin a new run of each execution, which does everything again with new idempotency keys.
             detached: also retry the detached children that have outlived their parents. First make sure that no parent has stopped
-                waiting and done the work in another way, because its journal cannot tell.
+                waiting and done the work in another way, because the parent's journal does not show that.
 
         Edge cases:
 
@@ -458,10 +474,12 @@ class Client:
         until: datetime | None = None,
         labels: Mapping[str, str] | None = None,
     ) -> Cancelled:
-        """Cancel every unfinished execution that matches; returns when the requests are recorded. See `NodeRuntime.latest`.
+        """Cancel every unfinished execution that matches; returns when the requests are recorded. The filters are those of
+        `NodeRuntime.latest`.
 
-        Each execution gets a `WorkflowHandle.cancel`, so it cleans up. Parents go before their children, and queued executions
-        before those at work, so that a freed permit starts no other match. A schedule is refused, and goes on starting runs.
+        Each execution is cancelled as by `WorkflowHandle.cancel`, so it cleans up. Parents are cancelled before their children.
+        Queued executions are cancelled before running ones, so that none of them starts when a running one makes room under a
+        limit. A schedule that matches is not cancelled: it is reported as refused, and goes on starting runs.
 
         Raises `ValueError` unless ``workflow`` or ``labels`` is given, or if a filter is an empty string.
 
@@ -471,10 +489,12 @@ class Client:
         Edge cases:
 
         - A queued execution may still start if another finishes by itself meanwhile.
-        - ``since`` and ``until`` refer to the submit. To select the days of a backfill, give a part of their ids as ``text``.
+        - ``since`` and ``until`` refer to the time of the submit. To select the executions of a backfill by their scheduled dates,
+          give a part of their ids as ``text``.
         - Children and scheduled runs have no labels. A detached child keeps running unless it matches too.
-        - If only a child matches, its parent gets `WorkflowCancelled` from it.
-        - On PostgreSQL without a worker, each id is refused with `OutcomeUnknown`, and is cancelled when a worker starts.
+        - If only a child matches, its parent gets `WorkflowCancelled` when it awaits that child.
+        - On PostgreSQL without a worker, each execution is reported as refused with `OutcomeUnknown`, but is cancelled when a
+          worker starts.
         """
         matches = await find_cancellable(self, status, workflow=workflow, text=text, since=since, until=until, labels=labels)
         return await cancel_all(self, matches)
@@ -486,15 +506,17 @@ class Client:
         deletes what it can reach, and names the other partitions in ``missing``.
 
         Args:
-            older_than: only executions that ended more than this many seconds ago. If the purge has to wait for a worker, this
-                counts from the moment at which it is carried out.
-            request_id: a repetition with the same id also returns the ids that were deleted the first time.
+            older_than: only executions that ended more than this many seconds ago. If the purge has to wait for a worker, the age
+                is measured when the worker carries it out.
+            request_id: an id of your choice for this request. If you repeat the purge with the same id, it also returns the ids
+                that were deleted the first time.
 
         Edge cases:
 
         - Purging works in slices of 10 ms, so running workflows are not held up.
-        - Retention spares two kinds of execution that this method deletes: a child that a retry of its parent would need, and a
-          failed or cancelled run, submitted with ``again``, that has left messages unread.
+        - This method also deletes two kinds of execution that automatic purging (`NodeConfig.keep`) leaves in the store: a child
+          that a retry of its parent would need, and a failed or cancelled run, submitted with ``again``, that has left messages
+          unread.
         """
         check_name("request_id", request_id, or_none=True)
         request_id = self._entropy.random_bytes(8).hex() if request_id is None else request_id

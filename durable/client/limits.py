@@ -12,7 +12,8 @@ HOLDERS_MAX = 20
 
 
 class LimitQueue(msgspec.Struct, frozen=True, kw_only=True):
-    """A limit that has work running under it, or waiting for it. The counts are sums over all of its keys."""
+    """A limit that has work running under it, or waiting for it. If `Limit.key` divides the work into groups, the counts are sums
+    over all groups."""
 
     name: str
     """The limit's name: `Limit.name`, or by default that of the first function or workflow that uses the limit."""
@@ -33,12 +34,12 @@ class LimitQueue(msgspec.Struct, frozen=True, kw_only=True):
     since: int | None
     """When the longest current wait for this limit began, in milliseconds since 1970. None if nothing waits."""
     held: int
-    """How many of this limit's permits are taken: one for each call or execution that runs under it."""
+    """How many calls or executions currently run under this limit."""
     holders: list[str]
-    """The ids of the executions that hold this limit's permits, oldest first; at most 20."""
+    """The ids of the executions that currently run under this limit, or have a call that does, oldest first; at most 20."""
     deadlocked: list[str] = []
-    """The ids of the executions that hold this limit's permits and can never end, because they wait for work that needs a permit
-    too. Cancel one, or raise the limit."""
+    """The ids of the executions that use up this limit and can never end, because they wait for work that is queued for the same
+    limit. Cancel one of them, or raise the limit."""
 
     @property
     def allows(self) -> str:
@@ -58,7 +59,7 @@ class LimitQueues(DisplayedList, list[LimitQueue]):
 
     @property
     def warnings(self) -> list[str]:
-        """A sentence for each limit that is deadlocked."""
+        """A warning message for each limit that is deadlocked: the executions that use it up are waiting for work in its queue."""
         return [deadlock_warning(each.name, each.deadlocked) for each in self if each.deadlocked]
 
 

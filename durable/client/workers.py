@@ -13,13 +13,14 @@ from durable.notebook_hooks import DisplayedList
 
 
 class WorkerInfo(msgspec.Struct, frozen=True):
-    """One process in the result of ``runtime.workers``: the host of a folder, a worker of a database, a node of a cluster, or a
-    process that only runs routed functions."""
+    """One process in the result of ``runtime.workers``: the process that runs a folder's workflows, a worker of a database, a node
+    of a cluster, or a process that only runs functions with a routing label, such as ``@function(on="gpu")``."""
 
     name: str
     """The worker's name: its `NodeConfig.node_id`, or else its machine's name and its process id."""
     partitions: int = 0
-    """How many of the store's partitions the worker owns, and so runs the executions of. By default, a store has 256."""
+    """How many of the store's partitions the worker owns. A store divides its executions among partitions, 256 by default, and a
+    worker runs the executions in those that it owns."""
     workflows: dict[str, list[int]] = {}
     """The versions of each workflow that the worker has the code for, by workflow name. The lists are empty if ``has_answered`` is
     False."""

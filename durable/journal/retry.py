@@ -29,8 +29,8 @@ class RetryPolicy(Displayed):
     """Settings that say how often, and after what delays, a function that has failed is tried again. Durations are given in seconds
     or as `timedelta`, and read in seconds.
 
-    ``no_retry`` also recognises an exception from another process that comes back only as a `FunctionFailed`, by the names of
-    its classes.
+    An exception that was raised in another process may come back only as a `FunctionFailed`. ``no_retry`` still recognises it, by
+    the names of the original class and its bases.
 
     >>> import durable
     >>> durable.RetryPolicy(jitter=0).delays(4)
@@ -38,7 +38,7 @@ class RetryPolicy(Displayed):
 
     Edge cases:
 
-    - ``retry_if`` is asked about timeouts too. If it raises, the workflow gets that exception.
+    - ``retry_if`` is also called when an attempt times out. If ``retry_if`` itself raises, the workflow gets that exception.
     """
 
     initial_delay: float = 0.1

@@ -31,20 +31,23 @@ class NodeConfig:
     """The most executions that run code or functions at once. An execution does not count while it waits for a timer, a message or
     a child, nor while a cancel is delivered to its code."""
     max_pending: int = 100_000
-    """The most unfinished executions, not counting those that were dropped from memory while they wait (see ``park_after``). Beyond
-    this number, `submit` raises `Overloaded`."""
+    """The most unfinished executions, not counting waiting executions that were unloaded from memory (see `NodeConfig.park_after`).
+    Beyond this number, `submit` raises `Overloaded`."""
     park_after: float = 1.0
-    """The seconds after which a waiting execution is parked: dropped from memory, and replayed from its journal when it is needed
-    again. One that has had to replay 32 entries or more stays longer. For example, after a replay of 320 entries, with 50 children
-    still to come, it stays 320 / 32 + 50 times longer. One with a long journal that waits for a `Limit` stays while there is
-    room."""
+    """The seconds after which a waiting execution is parked, which means unloaded from memory. It stays in the store, and is
+    replayed from its journal when it is needed again. An execution whose last replay had 32 journal entries or more stays in memory
+    longer: one more period of ``park_after`` for every 32 entries, and one for each operation that it still waits for. For example,
+    after a replay of 320 entries, with 50 unfinished children, it stays for 320 / 32 + 50 = 60 more periods. An execution with a
+    long journal that waits for a `Limit` stays in memory as long as `NodeConfig.max_waiting_in_memory` allows."""
     max_waiting_in_memory: int = 1_000
-    """The most waiting executions kept in memory. Beyond it, the one that has waited longest is dropped at once."""
+    """The most waiting executions kept in memory. Beyond this number, the execution that has waited longest is unloaded from memory
+    at once. Nothing is lost: it stays in the store, and is replayed from its journal when it is needed again."""
     max_threads: int = 32
     """The most threads that run functions that are not async."""
     max_processes: int = 32
     """The most functions with ``executor="process"`` that run at once. The others wait, and their timeouts do not run meanwhile.
-    A worker that ``serves`` a label takes up to ``max_threads`` calls, and the timeouts of those do run while they wait."""
+    Functions with a routing label (``on=``) are an exception: a worker that serves the label accepts up to ``max_threads`` such
+    calls, and their timeouts do run while they wait for a process."""
     value_bytes_max: int = 16 * 1024 * 1024
     """The largest size of an input, a result or a message, in bytes. A larger one is refused with `ValueTooLarge`."""
     keep_subclasses: bool = True
@@ -80,13 +83,13 @@ class NodeConfig:
     """If ``max_crashes`` is set, a crash counts against a call only if it comes within this many seconds of the call's start. A
     call that is suspected of causing crashes runs alone for at most this long."""
     serves: Sequence[str] = ()
-    """The routing labels that this process serves: with "gpu" here, it runs the functions that have ``@function(on="gpu")``. It
-    runs at most ``max_threads`` such calls at once for other processes. If it has no workflows when it starts, it takes no share of
-    the executions."""
+    """The routing labels that this process serves: if they include "gpu", it runs the functions that have ``@function(on="gpu")``.
+    It runs at most ``max_threads`` such calls at once for other processes. If it has no workflows when it starts, it runs only such
+    functions, and is given no executions to run."""
     call_lease: float = 10.0
-    """How many seconds a worker that runs a routed function (``@function(on=…)``) may be silent before the call is offered to other
-    workers; at least 3. Raise it for a function that holds the GIL or blocks the event loop. If that worker and the execution's
-    owner have different settings, the longer time applies."""
+    """How many seconds a worker that runs a function with a routing label (``@function(on=…)``) may go without reporting that it is
+    alive, before the call is offered to other workers; at least 3. Raise it for a function that holds the GIL or blocks the event
+    loop. If that worker and the process that runs the calling workflow have different settings, the longer time applies."""
 
     def __post_init__(self) -> None:
         for name, keep_s in zip(("keep", "keep_failed"), self.keep_s, strict=True):

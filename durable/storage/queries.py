@@ -77,7 +77,7 @@ class NodeStorage:
         """Return the `NodeStorage` that keeps a node's data in the given store. Raises `StoreCorrupted` for a store of another
         format.
 
-        Raises `StoreError` if a key is missing or wrong.
+        Raises `StoreError` if the store is encrypted and the encryption key is missing or wrong.
 
         Args:
             store: an open storage engine, from `durable.storage.open_store`.

@@ -49,14 +49,15 @@ ATTEMPTS_MAX = 100
 def open_read_only(path: str | os.PathLike[str]) -> CopiedStore:
     """Read the store in the folder as it is at this instant, whether or not another process holds it.
 
-    The folder is not written to, and its owner is not slowed. Close the result: that deletes the copy.
+    This reads a temporary copy, so the folder is not written to, and the process that holds it is not slowed. Close the returned
+    store to delete the copy.
 
     Raises `StoreError` when there is no store, `StoreCorrupted` when its files are damaged, `StoreReadOnly`
     when this user may not read them, `ValueError` for a URL.
 
     It links the files that never change into the temporary folder, and copies the rest. If that is on another file system, or the
-    engine is LevelDB, the whole store is copied, so point ``TMPDIR`` somewhere nearby. The copy includes unsynced rows, which a
-    power cut may still take back.
+    engine is LevelDB, the whole store is copied, so point ``TMPDIR`` somewhere nearby. The copy includes writes that have not been
+    flushed to the disk yet, which the original store could still lose in a power cut.
 
     Args:
         path: the folder.

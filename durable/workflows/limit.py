@@ -36,7 +36,8 @@ def _explaining_rates(limit_class: T) -> T:
 @_explaining_rates
 @dataclass(frozen=True, eq=False)
 class Limit:
-    """A limit for ``@function(limit=…)`` or ``@workflow(limit=…)``. Work that would exceed it waits for its turn; none is dropped.
+    """A limit for ``@function(limit=…)`` or ``@workflow(limit=…)``. Work that would exceed it waits for its turn; nothing is
+    rejected.
 
     A limit holds for a whole store, across all of its workers or nodes. On a function it counts every attempt. On a workflow it
     counts executions, each from its first line to its end.
@@ -45,34 +46,39 @@ class Limit:
 
     - ``key`` and ``priority`` take all the arguments of the function, except a method's ``self``. If either raises, the call fails
       without running.
-    - A rate's window counts from the moment at which a body begins; with ``executor="process"``, from the start of its process.
-    - The queue keeps its order across a restart, except among calls that were made within one millisecond. A crash of a folder's
-      process forgets that `TryAgain` has held back other calls.
-    - A waiting execution with a long journal stays in memory, and counts towards ``max_waiting_in_memory``. Beyond that number it
-      is parked, and replayed for each of its turns.
-    - A queued execution accepts messages, and counts towards ``max_pending``. Until its first step has an answer, its ``ctx.now()``
-      is the time of the submit.
-    - An execution keeps its permit while it is paused or diverged, across a restart, and through ``continue_as_new``, under the key
-      of its first input. An execution that began before its workflow had a limit is not counted.
-    - A finished execution keeps its permit while one of its own functions works on after a cancel or a timeout.
-    - Executions and calls are counted apart, even under one name. A workflow that starts itself as a child can wait for ever,
-      unless ``key`` tells the levels apart.
-    - On several machines, one worker keeps each limit's queue in the store. When another worker takes that over, a rate per second
-      or minute counts its last calls as if they had just begun, and ``per_hour`` trusts the two clocks to agree within two seconds.
+    - For ``per_second``, ``per_minute`` and ``per_hour``, a call counts at the moment when the function begins to run; with
+      ``executor="process"``, when its process starts.
+    - The queue keeps its order across a restart, except among calls that were made within one millisecond. When a call raises
+      `TryAgain`, the other calls under its limit wait too; if the store is a folder, they no longer do after a crash.
+    - An execution with a long journal stays in memory while it waits for a limit, and counts towards
+      `NodeConfig.max_waiting_in_memory`. Beyond that number it is unloaded from memory, and replayed each time that its turn comes.
+    - A queued execution accepts messages, and counts towards `NodeConfig.max_pending`. Until its first step has completed, its
+      ``ctx.now()`` is the time of the submit.
+    - Once an execution has begun, it counts against its limit even while it is paused or diverged, after a restart, and after
+      ``continue_as_new``. It stays in the group that ``key`` returned for its first input. An execution that began before its
+      workflow had a limit is not counted.
+    - A finished execution still counts against its limit while one of its own functions keeps running after a cancel or a timeout.
+    - Executions and calls are counted separately, even if their limits have the same name. A limited workflow that starts itself as
+      a child can deadlock, because the parents use up the limit that their children wait for. To avoid that, let ``key`` return a
+      different value for each level of nesting.
+    - On several machines, one worker keeps each limit's queue in the store. When another worker takes the queue over,
+      ``per_second`` and ``per_minute`` count the most recent calls as if they had just begun, and ``per_hour`` assumes that the two
+      workers' clocks agree within two seconds.
     - On several machines, the order is not strict. Calls that are made at nearly the same time may swap places, and so may calls
       after a pause, or calls with several limits after their worker dies. The calls of one execution join the queue one after
-      another, so others can pass the end of a large ``gather``, whatever their priority.
-    - A queued execution that is cancelled ends at once, and none of its code runs. One that is paused lets others pass, and keeps
-      its position. It joins the queue after its ``delay``, and the wait counts towards its ``timeout``.
-    - A parent's permit also waits for a function that outlasts its child, unless the child is detached or on another worker, or the
-      parent was terminated.
-    - When an execution moves to another worker, the limit can be exceeded while an old call still runs: a thread that outlasts
-      `NodeConfig.drain`, or a routed call whose worker has not yet heard of the move.
+      another, so the calls of other executions can overtake the last calls of a large ``gather``, whatever their priority.
+    - A queued execution that is cancelled ends at once, and none of its code runs. A queued execution that is paused lets others
+      pass, and keeps its position. An execution that was submitted with a ``delay`` joins the queue when the delay is over. The
+      time in the queue counts towards its ``timeout``.
+    - If a child has ended but one of its functions is still running, the parent counts against its own limit until that function
+      ends too, unless the child is detached or on another worker, or the parent was terminated.
+    - When an execution moves to another worker, the limit can be exceeded while an old call still runs: a function in a thread that
+      takes longer than `NodeConfig.drain`, or a function with a routing label (``on=``) whose worker has not yet heard of the move.
     """
 
     name: str | None = None
-    """Limits with the same name are one limit. By default it is named after the first function or workflow that uses it.
-    Calls and executions are counted apart, even under one name."""
+    """Limits with the same name are one limit. By default it is named after the first function or workflow that uses it. Calls and
+    executions are counted separately, even if their limits have the same name."""
     _: KW_ONLY
     at_once: int | None = None
     """How many calls or executions may run under this limit at the same time. None means no bound."""

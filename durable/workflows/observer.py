@@ -60,14 +60,16 @@ class Observer:
     methods that you need, and pass an instance as `NodeConfig.observer`.
 
     The methods run on the event loop of the workflows, so they must not block. An exception in one is logged, and changes nothing.
-    For a thread's submit inside ``async with``, `submitted` may run on the loop of a client instead, in another thread.
+    There is one exception: if a thread submits while the store is open in an ``async with`` block, `submitted` may run on a
+    client's event loop, in another thread.
     """
 
     def submitted(self, workflow: str, workflow_id: str, parent_trace: str) -> str | None:
         """Called when an execution is submitted. Return a trace context, as text, to record with the execution, or None.
 
-        The submitting process calls this, with the caller's context variables. If no trace comes from there, the process that
-        accepts the execution calls it too, so it is not a way to count executions.
+        The submitting process calls this, with the caller's context variables. If that call supplies no trace context, the process
+        that accepts the execution calls this method too. So it can be called twice for one execution, and you cannot use it to
+        count executions.
 
         Args:
             workflow: the workflow's name.
