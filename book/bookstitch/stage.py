@@ -79,7 +79,7 @@ class Figure:
 
     def picture(self) -> str:
         """Return the figure's current picture, as markup that is valid both as HTML and as XML, such as `bookstitch.markup.tag`
-        makes. Give each element that moves a ``data-key`` attribute, which identifies it from one picture to the next."""
+        makes. Override this. If an element moves, give it a ``data-key`` attribute that stays the same in every picture."""
         raise NotImplementedError
 
     def said(self) -> str:

@@ -484,7 +484,7 @@ class Client:
         Raises `ValueError` unless ``workflow`` or ``labels`` is given, or if a filter is an empty string.
 
         Args:
-            status: only executions with this status; by default, the open ones and the diverged ones.
+            status: only executions with this status; by default, all unfinished ones, including those that have diverged.
 
         Edge cases:
 

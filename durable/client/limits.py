@@ -59,7 +59,8 @@ class LimitQueues(DisplayedList, list[LimitQueue]):
 
     @property
     def warnings(self) -> list[str]:
-        """A warning message for each limit that is deadlocked: the executions that use it up are waiting for work in its queue."""
+        """A warning for each deadlocked limit: the executions that fill it wait for calls or children that are queued behind that
+        same limit."""
         return [deadlock_warning(each.name, each.deadlocked) for each in self if each.deadlocked]
 
 

@@ -115,13 +115,13 @@ class Gate:
 
 
 async def refused_appends(cluster: LocalCluster, nodes: int = 0, than: Mapping[str, int] | None = None) -> dict[str, int]:
-    """Count, for each running node, the writes that it has refused because they came from a former owner.
+    """Count, for each running node, the writes that it has refused because their sender no longer owned the partition.
 
     Args:
         cluster: a running `LocalCluster`.
-        nodes: before returning, wait until this many nodes have a higher count than they have in ``than``. Raises `TimeoutError`
+        nodes: first wait until this many nodes have refused more writes than in the baseline ``than``. Raises `TimeoutError`
             after 50 seconds.
-        than: an earlier result of this function, to compare with. By default, the counts are compared with 0.
+        than: the baseline: an earlier result of this function. By default, it is 0 for every node.
     """
     before = than or {}
     refusing_count = 0
