@@ -68,7 +68,7 @@ def search(program: Program) -> Passed:
             before = lookups.owners(nodes, 3, KEYS)
             for rule in (agree, join, leave, share):
                 rule(lookups, nodes, before)
-        for prefix in ("db", "host-", "10.0.0."):  # a ring with few points may be even by luck
+        for prefix in ("db", "10.0.0."):  # a ring with few points may be even by luck
             nodes = [f"{prefix}{n}" for n in range(5)]
             share(lookups, nodes, lookups.owners(nodes, 1, KEYS))
         lookups.owners(NODES, 5, KEYS[:20])

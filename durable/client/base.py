@@ -439,7 +439,7 @@ class Client:
         labels: Mapping[str, str] | None = None,
         detached: bool = False,
     ) -> Retried:
-        """Retry every execution that matches, once, oldest first. The filters are those of `NodeRuntime.latest`.
+        """Retry every execution that matches, once, oldest first. See `NodeRuntime.latest`.
 
         If one execution cannot be retried, the others still are: `Retried.refused` lists the refusals. If a child and its parent
         both match, retrying the parent retries the child. Any other child is refused, because its parent may have compensated for
@@ -474,8 +474,7 @@ class Client:
         until: datetime | None = None,
         labels: Mapping[str, str] | None = None,
     ) -> Cancelled:
-        """Cancel every unfinished execution that matches; returns when the requests are recorded. The filters are those of
-        `NodeRuntime.latest`.
+        """Cancel every unfinished execution that matches; returns when the requests are recorded. See `NodeRuntime.latest`.
 
         Each execution is cancelled as by `WorkflowHandle.cancel`, so it cleans up. Parents are cancelled before their children.
         Queued executions are cancelled before running ones, so that none of them starts when a running one makes room under a
