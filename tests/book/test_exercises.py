@@ -451,7 +451,7 @@ WRONG["find_the_cut"] = {
     "node-1 does not reach it, and asks helpers that do": 'link = "#dead-or-slow?seed=1&do=3000w.60000w&at=70000"',
     "it speaks again before anybody has missed it": 'link = "#dead-or-slow?seed=1&do=3000s.5000s&at=16000"',
     "is suspected after 11.8 s, and buried after 24.8 s": 'link = "#dead-or-slow?seed=1&do=3000s&at=14000"',
-    "more than one cut, or a pause": 'link = "#dead-or-slow?seed=1&do=3000p.14000p&at=14100"',
+    "more than one cut, or pauses node-3": 'link = "#dead-or-slow?seed=1&do=3000p.14000p&at=14100"',
 }
 
 TUNING = "from durable.cluster.membership.tuning import Tuning\n\ntuning = "
