@@ -120,8 +120,14 @@ class DeployTrial:
             self._store.call(self._check)
             if not self._unfinished:
                 return
+        self._store.call(self._report_unfinished)
+
+    async def _report_unfinished(self, client: Any) -> None:
+        """A run on PostgreSQL cannot be repeated from its seed, so the report has the whole journal."""
         for workflow_id in self._unfinished:
-            self._report(ENDS, workflow_id, "it has not finished, although all code is back")
+            status = await client.handle(workflow_id).status()
+            journal = await client.export(workflow_id)
+            self._report(ENDS, workflow_id, f"it has not finished, although all code is back. It is {status.value}:\n{journal}")
 
     # --- events
 
