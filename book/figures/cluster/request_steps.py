@@ -220,7 +220,6 @@ def envelope() -> Figure:
 
 SENDER = "the order"
 RECEIVER = "the warehouse"
-COMMITS_ENVELOPE = Chip("commits envelope 1")
 COMMITS_MESSAGE = Chip("commits it, with number 1")
 PACK_IT = Arrow(SENDER, RECEIVER, "Envelope 1: pack it.")
 
@@ -247,6 +246,13 @@ def _one_kill(story: Callable[[Recording, SequenceChart, str], str]) -> tuple[Ma
     return chart.whole()
 
 
+def _commit_and_send(run: Recording, chart: SequenceChart, owner: str) -> None:
+    """Run until the order's owner sends the envelope, which it does only after its commit."""
+    run.sends(owner, Post, N3)
+    chart.note({SENDER: Chip("commits envelope 1")})
+    chart.send(PACK_IT)
+
+
 def _sender_before(run: Recording, chart: SequenceChart, _receiver: str) -> str:
     run.until(lambda: run.node(N2).copy(ORDER).last)
     run.crash(N1, power=True)
@@ -255,17 +261,13 @@ def _sender_before(run: Recording, chart: SequenceChart, _receiver: str) -> str:
     assert not outbox(run, N2)
     assert not any(isinstance(said.message, Post) for said in run.said)
     chart.resume(SENDER, Chip("new owner: no envelope", "doubt"))
-    run.sends(N2, Post, N3)
-    chart.note({SENDER: COMMITS_ENVELOPE})
-    chart.send(PACK_IT)
+    _commit_and_send(run, chart, N2)
     chart.note({RECEIVER: COMMITS_MESSAGE})
     return "The sender dies before its commit. Nothing has left, so the new owner sends the message for the first time."
 
 
 def _sender_after(run: Recording, chart: SequenceChart, receiver: str) -> str:
-    run.sends(N1, Post, N3)
-    chart.note({SENDER: COMMITS_ENVELOPE})
-    chart.send(PACK_IT)
+    _commit_and_send(run, chart, N1)
     run.crash(N1, power=True)
     chart.stop(SENDER, "its owner dies")
     run.until(lambda: received(run, N3, receiver) == [1])
@@ -277,9 +279,7 @@ def _sender_after(run: Recording, chart: SequenceChart, receiver: str) -> str:
 
 
 def _receiver_before(run: Recording, chart: SequenceChart, receiver: str) -> str:
-    run.sends(N1, Post, N3)
-    chart.note({SENDER: COMMITS_ENVELOPE})
-    chart.send(PACK_IT)
+    _commit_and_send(run, chart, N1)
     run.crash(N3, power=True)
     chart.stop(RECEIVER, "its owner dies")
     run.run(1.0)
@@ -292,9 +292,7 @@ def _receiver_before(run: Recording, chart: SequenceChart, receiver: str) -> str
 
 
 def _receiver_after(run: Recording, chart: SequenceChart, receiver: str) -> str:
-    run.sends(N1, Post, N3)
-    chart.note({SENDER: COMMITS_ENVELOPE})
-    chart.send(PACK_IT)
+    _commit_and_send(run, chart, N1)
     run.cut(N3, N1)  # so that its answer is lost
     run.until(lambda: received(run, N2, receiver) == [1])
     chart.note({RECEIVER: COMMITS_MESSAGE})
