@@ -116,8 +116,10 @@ class DeployTrial:
             self._next_tick()
             if not self._unfinished:
                 return
+        # Some waits are in real time, however quickly the ticks pass: a routed call stays reserved for a worker that has just
+        # stopped. The order needs further ticks after that.
         for _ in self._store.settling():
-            self._store.call(self._check)
+            self._next_tick()
             if not self._unfinished:
                 return
         self._store.call(self._report_unfinished)
