@@ -189,9 +189,8 @@ async def ask_node(
         cluster_name: the cluster's name.
 
     Raises:
-        Unreachable: no node answers at that address. A node whose secret key or cluster name differs from the given one does not
-            answer.
-        ProtocolError: a program that is not a node answers at that address.
+        Unreachable: no node with this secret key and cluster name answers at that address.
+        ProtocolError: the answer cannot be read, for example because the node runs an incompatible version of the library.
     """
     node_address = NodeAddress.parse(address) if isinstance(address, str) else address
     secrets = [part.strip() for part in secret_key.split(",")] if isinstance(secret_key, str) else list(secret_key or ())

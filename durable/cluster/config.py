@@ -168,8 +168,8 @@ class ClusterConfig:
 
     @classmethod
     def from_env(cls, environ: Mapping[str, str] | None = None, **changes: Any) -> ClusterConfig:
-        """Read a node's settings from environment variables, such as CLUSTER_NODE_ID and CLUSTER_SEED_NODES. `ClusterConfig` lists
-        them all.
+        """Read a node's settings from environment variables, such as CLUSTER_NODE_ID and CLUSTER_SEED_NODES. "Installing and
+        configuring" in the manual lists them all.
 
         Args:
             environ: the variables; by default, those of this process.
@@ -245,7 +245,7 @@ class ClusterConfig:
 
     def advertised(self, bound: NodeAddress) -> NodeAddress:
         """Return the address at which other nodes reach this one: ``advertise_address`` if that is set, and otherwise the address
-        on which it listens.
+        on which it listens. If the port of ``advertise_address`` is 0, the port on which the node listens is used.
 
         Args:
             bound: the address on which the node listens.

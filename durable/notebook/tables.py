@@ -35,7 +35,7 @@ ROWS_MAX = 200
 
 def table(rows: Iterable[Any], *columns: str) -> Figure:
     """Show rows as a table with the given columns. If you give no columns, they are the keys of the first row, which must then be a
-    mapping.
+    `dict`.
 
     Args:
         rows: mappings, tuples or objects.

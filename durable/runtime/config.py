@@ -80,8 +80,9 @@ class NodeConfig:
     `FunctionFailed` whose ``error_type`` is "ProcessDied". By default a call always runs again, because a process cannot tell
     its own crash from a kill by somebody else."""
     crash_window: float = 10.0
-    """If the process crashes within this many seconds of a call's start, the crash counts towards that call's ``max_crashes``. To
-    test a suspected call, the node runs no other call beside it, for at most this long. It matters only with ``max_crashes``."""
+    """A crash of the process counts towards a call's ``max_crashes`` only if it comes within this many seconds of the call's start.
+    To test a suspected call, the node starts no other call while it runs, for at most this long. The setting has no effect without
+    ``max_crashes``."""
     serves: Sequence[str] = ()
     """The routing labels that this process serves: if they include "gpu", it runs the functions that have ``@function(on="gpu")``.
     It runs at most ``max_threads`` such calls at once for other processes. If it has no workflows when it starts, it runs only such
