@@ -135,25 +135,27 @@ class Client:
             again: if the execution has finished or was purged, start a new run under its id, which replaces the old one. If it has
                 not finished, leave it running, whatever its input.
             send: a message for the execution, as a pair of a channel and a value. It is recorded together with the start, or goes
-                to the run that is already in progress. With ``again=True``, a run that ends without having read the message is
-                followed by another run. Raises `MailRefused` if the message is not accepted.
+                to the run that is already in progress. With ``again=True``, if that run ends without having read the message,
+                a new run is started for it. Raises `MailRefused` if the message is not accepted.
             key: a deduplication key for a submit with ``again=True`` or ``send=``. Another submit with this key does nothing, for
                 at least a week.
 
         Edge cases:
 
         - A ``key`` is remembered even after its execution is purged. A submit with that key then returns a handle that raises
-          `WorkflowNotFound`. The keys of `WorkflowHandle.send` also carry over from one run to the next, so do not reuse them.
+          `WorkflowNotFound`. A new run also remembers the deduplication keys that `WorkflowHandle.send` used for the previous run,
+          so do not reuse them.
         - The library generates a key so that it can safely repeat the submit itself, for example after a failover. If it gives up,
           it raises `OutcomeUnknown`, whose ``request_id`` is that key.
-        - In a cluster, if an id's first run began without ``again``, a node whose replica lags may briefly return that run's
-          result.
+        - In a cluster, just after ``again`` has started a second run, a node whose replica lags may still return the first run's
+          result. That happens only if the first run was submitted without ``again``.
         - On PostgreSQL, a submit is accepted even if no worker answers. If a worker later refuses the submit's message or input,
           that worker logs a warning. With ``again``, no run starts then, and ``result`` still returns the previous run's result.
-        - With ``again``, a message starts at most one run. If that run leaves the message unread, the run that the next submit
-          starts reads it first. The next run waits for any function that the previous run has left running.
+        - With ``again``, a workflow that never reads its message does not run for ever. If the run that was started for a message
+          leaves it unread, the message waits, and the run that the next submit starts reads it first. A new run waits for any
+          function that the previous run has left running.
         - With ``again`` but without ``send``, nothing starts while a run is in progress, even if it is about to end. But if that
-          run is handling an exception when the submit arrives, and then fails, a new run follows.
+          run is waiting in an ``except`` or ``finally`` block after an exception, and then fails, a new run follows.
         """
         if unknown:
             refuse_keywords(unknown)
@@ -371,8 +373,10 @@ class Client:
             status: a status, or "open" (pending, running, waiting or paused), or "failed" (failed or diverged).
             workflow: only executions of the workflow with this name.
             text: only executions that have this text in their id, input or error, ignoring case.
-            since: only executions since this moment, or since this long ago.
-            until: only executions up to this moment.
+            since: only executions that were submitted since this moment, or since this long ago. In a search for failed or diverged
+                executions, the time at which they failed or diverged counts instead.
+            until: only executions that were submitted, or that failed or diverged, up to this moment. It refers to the same time as
+                ``since``.
             before: where to continue with older executions: pass the previous result's ``more``.
             labels: only executions that have all of these labels.
 
@@ -418,11 +422,12 @@ class Client:
         return await limit_queues(self._desk, loop_clock_ms())
 
     async def workers(self) -> Workers:
-        """Return the processes that run workflows, or that run the functions with a routing label (``@function(on="gpu")``), and
-        the workflow versions that each has. The result's attribute ``labels`` has the queue of calls for each routing label. Its
-        attribute ``warnings`` names each worker that cannot do its work, and each label or needed version that no worker has.
+        """Return the worker processes, each with its workflow versions and its routing labels (``@function(on="gpu")``).
 
-        Like `versions`, it reads every unfinished execution.
+        The result's attribute ``labels`` has the queue of calls for each routing label. Its attribute ``warnings`` names each
+        worker that cannot do its work, and each label or workflow version that an unfinished execution needs and no worker has.
+
+        It reads every unfinished execution, so it is slow if there are many.
         """
         report = await survey(self._desk, WorkersAtWork(None))
         return Workers(report, await self.versions() if report.workers and report.is_complete else ())
@@ -488,7 +493,7 @@ class Client:
         Edge cases:
 
         - A queued execution may still start if another finishes by itself meanwhile.
-        - ``since`` and ``until`` refer to the time of the submit. To select the executions of a backfill by their scheduled dates,
+        - ``since`` and ``until`` do not refer to a scheduled time. To select the executions of a backfill by their scheduled dates,
           give a part of their ids as ``text``.
         - Children and scheduled runs have no labels. A detached child keeps running unless it matches too.
         - If only a child matches, its parent gets `WorkflowCancelled` when it awaits that child.

@@ -59,8 +59,8 @@ class Latest(Executions):
         self.doing = found.doing
         """The operation that each open execution is waiting for, by id, if the end of its journal shows it."""
         self.waits_for_worker = found.waits_for_worker
-        """The routing label that an execution's latest call needs a worker for, by execution id. It covers only the listed
-        executions that wait for a worker."""
+        """A dict from execution id to routing label, such as "gpu". It has each listed execution whose latest call is waiting for a
+        worker that serves the label."""
         self.more = None if found.stopped_at is None else "{}:{}".format(*found.stopped_at)
         """The cursor to pass as ``before=`` to ``runtime.latest`` for older executions. None if there is nothing older to look
         at."""

@@ -119,8 +119,7 @@ async def refused_appends(cluster: LocalCluster, nodes: int = 0, than: Mapping[s
 
     Args:
         cluster: a running `LocalCluster`.
-        nodes: first wait until this many nodes have refused more writes than in the baseline ``than``. Raises `TimeoutError`
-            after 50 seconds.
+        nodes: first wait until the count has risen above the baseline on this many nodes. Raises `TimeoutError` after 50 seconds.
         than: the baseline: an earlier result of this function. By default, it is 0 for every node.
     """
     before = than or {}
