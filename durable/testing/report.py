@@ -37,7 +37,8 @@ class StepLine(msgspec.Struct, frozen=True, kw_only=True):
     """The most times that the step's function ran in any one test, with a crash or without. None if the step is neither a call nor
     a side effect."""
     same: bool
-    """Whether the step's outcome after every crash agrees with its outcome in the test without a crash."""
+    """Whether the step's outcome after every crash agrees with its outcome in the test without a crash. False does not fail the
+    test by itself, since a result may hold the real time, for example."""
 
 
 class CrashReport(msgspec.Struct, frozen=True, kw_only=True):
