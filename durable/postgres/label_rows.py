@@ -1,4 +1,4 @@
-"""The rows of `keys.LABEL` in a schema. Workers write them; this adds those that an earlier release has left out."""
+"""The rows of `keys.LABEL` in a schema. Workers write them; `migrate` adds those of the executions of releases before 0.3."""
 
 from __future__ import annotations
 
