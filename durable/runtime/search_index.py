@@ -1,8 +1,7 @@
 """Keeps the rows of `durable.storage.search_rows` complete, so that a search reads what it finds and not the whole store.
 
-Releases before 0.3 do not maintain them. A partition's clock row tells whether such a release has written there
-(`durable.storage.queries.clock_write`), and the rows are then rebuilt when a search first needs them. So old and new releases can
-take turns on a store, or share a cluster.
+A store from a release before 0.3 lacks them. A partition's clock row tells whether they are complete
+(`durable.storage.queries.clock_write`), and if not, they are rebuilt when a search first needs them.
 
 An encrypted store gets no such rows. Even under a keyed hash, they would show which executions share a label. The owner builds them
 in memory instead, once after each adoption, when a search first needs them.

@@ -3,9 +3,8 @@
 Three tables of empty rows serve as indexes (see `durable.journal.keys`): every execution, the failed ones, and the open ones that
 may have left memory. All other open ones are in memory. So an execution that runs straight through costs one row, and a step none.
 
-Version 0.1.0 does not maintain these tables. A partition's clock row tells whether it has written there
-(`durable.storage.queries.clock_write`), and such a partition is indexed again when it is first searched. That is why old and new
-versions can take turns on a store, or share a cluster.
+A store from release 0.1.0 lacks these tables. A partition's clock row tells whether they are complete
+(`durable.storage.queries.clock_write`), and if not, the partition is indexed when it is first searched.
 
 The generators here are run in slices of time: see `durable.runtime.time_slices`.
 """

@@ -8,8 +8,7 @@ How it works:
 
 - **The lock.** `Hold` takes one more, an ``flock`` or Windows' equivalent, on a file of this library, ``SYNCED``. That lock belongs
   to the open descriptor: closing another descriptor does not drop it, and a copy of the folder does not have it.
-  (`durable.storage.torn_writes` explains what the file contains.) The engine's own lock still keeps out older versions of this
-  library, and other programs.
+  (`durable.storage.torn_writes` explains what the file contains.) The engine's own lock keeps out other programs.
 - **The holder.** The kernel lists both locks, with the pid that holds each, in ``/proc/locks``. Unlike a pid file, that list cannot
   go stale.
 - **A forked process** shares the ``flock`` of its parent. It must neither release the lock nor keep it after the parent has ended.
@@ -138,7 +137,7 @@ def seems_held(folder: Path) -> bool:
 
 
 def _engine_holds(folder: Path) -> bool:
-    """Whether another process has the engine's lock. Older versions of this library take no other lock.
+    """Whether another process has the engine's lock. A program without this library takes no other.
 
     This process may have that lock itself: LevelDB's survives `os.execv`, although the program that took it is gone.
     """

@@ -1,4 +1,4 @@
-"""The row that records a store's format: plain, encrypted, or moved to a database; and whether earlier releases may use it."""
+"""The row that records a store's format: plain, encrypted, or moved to a database."""
 
 from __future__ import annotations
 
@@ -7,9 +7,10 @@ from durable.journal import keys
 from durable.ports import Reader
 
 FORMAT = 1
+"""The first format. Such a store gets `UPGRADED_FORMAT` when it is opened for writing."""
 UPGRADED_FORMAT = 2
-"""The same rows, but runs may have encoding 2. Earlier releases would misread those, and refuse this number. In an encrypted store
-the number itself is sealed, because they take any number in clear for `FORMAT` there."""
+"""The same rows, but runs may have encoding 2. In an encrypted store the number itself is sealed, because any number in clear
+stands for `FORMAT` there."""
 SEALED_FORMAT = 0x100 | FORMAT
 """The same rows with their values encrypted: see `durable.storage.encrypted`."""
 MOVED_FORMAT = 0x200 | FORMAT

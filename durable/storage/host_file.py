@@ -7,8 +7,7 @@ the folder                 the file
 =========================  =======================================================================================================
 is being opened or closed  names the process, with port 0
 is open and shared         names the process and its port
-is open but not shared     is absent, because a cluster node or a tool has the folder; earlier versions do not know the file and
-                           leave it unchanged
+is open but not shared     is absent, because a cluster node or a tool has the folder
 is not open                has port 0 after a clean shutdown, and another port after a crash
 =========================  =======================================================================================================
 

@@ -2,9 +2,7 @@
 
 import asyncio
 import json
-import os
 import sys
-import threading
 from datetime import UTC, datetime
 
 import msgspec
@@ -58,24 +56,22 @@ async def finish(workflow_id):
     return [sorted(first.model_fields_set), sorted(second.model_fields_set)]
 
 
-async def array(workflow_id):
-    import numpy as np
-
-    await client.submit(echo, np.arange(3), workflow_id=workflow_id)
-    return await result(workflow_id)
-
-
 async def result(workflow_id):
     return repr(await client.handle(workflow_id).result(timeout=120))
 
 
-async def is_live(node_id):
-    """Whether this node's replication still counts on a peer."""
-    return client._host.core.shared.is_live(node_id)
-
-
 async def owner(workflow_id):
     return (await client.handle(workflow_id).metadata()).owner
+
+
+async def workers():
+    """Return the workflows of each worker, and the reason why it is stalled."""
+    return [[sorted(worker.workflows), worker.stalled] for worker in await client.workers()]
+
+
+async def host():
+    """Return the pid of a folder's host, and the release that it has announced."""
+    return client.host and [client.host.pid, getattr(client.host, "release", None)]
 
 
 async def prepaid(ctx):
@@ -97,51 +93,6 @@ async def pay_and_cancel(name):
     await client._desk.ask(Submit(name, 1, b"null", name))
     await client.handle(name).send("paid")
     await client.handle(name).cancel()
-
-
-HOTEL_HAS_BEGUN = threading.Event()
-HOTEL_MAY_END = threading.Event()
-GIVEN_BACK = []
-
-
-@durable.function("upgrade-book")
-def book(item):
-    if item == "hotel":
-        HOTEL_HAS_BEGUN.set()
-        HOTEL_MAY_END.wait()
-
-
-@durable.function("upgrade-give-back")
-async def give_back(item):
-    GIVEN_BACK.append(item)
-    if HOTEL_HAS_BEGUN.is_set():  # the process that has booked is killed here
-        await asyncio.Event().wait()
-
-
-@durable.workflow("upgrade-trip")
-async def trip(ctx):
-    async with ctx.saga() as saga:
-        for item in "flight", "hotel":
-            await ctx.call(book, item, timeout=60)
-            saga.on_rollback(give_back, item)
-
-
-async def cancel_in_last_step(workflow_id):
-    """Return the patches that are in use when the rollback has begun."""
-    handle = await client.submit(trip, workflow_id=workflow_id)
-    await asyncio.to_thread(HOTEL_HAS_BEGUN.wait)
-    await handle.cancel()
-    HOTEL_MAY_END.set()
-    while not GIVEN_BACK:
-        await asyncio.sleep(0.02)
-    [version] = await client.versions()
-    return list(version.patches)
-
-
-async def given_back(workflow_id):
-    while not (await client.handle(workflow_id).status()).finished:
-        await asyncio.sleep(0.02)
-    return GIVEN_BACK
 
 
 @durable.workflow("upgrade-night", limit=durable.Limit(at_once=2))
@@ -168,10 +119,6 @@ def opened(kind, where, *more):
 
         config = ClusterConfig(more[0], more[1], seed_nodes=more[2:], gossip_interval=0.5, rpc_timeout=90)
         return ClusterNode(config, durable.NodeStorage.make(durable.storage.open_store(where)))
-    if "DURABLE_KEYS" in os.environ:
-        from durable.storage.keyring import Keyring
-
-        return durable.open(where, durable.NodeConfig(keyring=Keyring.from_env()))
     return getattr(durable, kind)(where)
 
 

@@ -35,7 +35,7 @@ from typing import Annotated, NewType
 
 from msgspec import Meta, Struct
 
-from durable.address import NodeAddress as NodeAddress
+from durable.address import NodeAddress as NodeAddress  # stored failures look for it here
 
 NodeId = NewType("NodeId", str)
 """A member's name, unique in its cluster: 1 to 64 characters."""

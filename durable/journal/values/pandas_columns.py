@@ -3,7 +3,7 @@
 The same line of code makes text of dtype ``object`` and nanoseconds in pandas 2, but ``str`` and microseconds in pandas 3. Such
 choices go into a note (`durable.journal.values.marks`), so they come back, but do not make a replay diverge.
 
-Each form of a column has keys of its own. An earlier release finds no keys that it knows in a newer form, and so refuses it.
+Each form of a column has keys of its own. A reader finds no keys that it knows in a later release's form, and so refuses it.
 """
 
 from __future__ import annotations

@@ -36,10 +36,7 @@ _MAIN_MODULES = ("__main__", "__mp_main__")
 
 
 class ClassNote(NamedTuple):
-    """The words of a note, such as ``["shop:Settled", "Event", "*Settled", ":Payment.Settled"]``, or blanked, ``[":Settled"]``.
-
-    Release 0.3.0 takes every word after the first for a base.
-    """
+    """The words of a note, such as ``["shop:Settled", "Event", "*Settled", ":Payment.Settled"]``, or blanked, ``[":Settled"]``."""
 
     module: str
     """Empty if the note is blank."""
