@@ -17,7 +17,6 @@ from durable.journal.entries import CANCEL, Attempt, Command, Completion, EntryT
 from durable.journal.journal import decode_rows, entries
 from durable.journal.replay import Decision, ReplayCursor, decide
 from durable.journal.retry import RetryPolicy
-from durable.journal.timer_queue import TimerQueue
 
 CALL = Command(EntryType.CALL, "charge", b"[7]", 1_000, "shop.py:10")
 START = Start("w", 1, b"null", 0, "3.11", b"12345678")
@@ -125,21 +124,11 @@ def test_the_durations_of_a_policy_may_be_timedeltas_and_are_read_as_seconds() -
             RetryPolicy(**wrong)
 
 
-@given(st.lists(st.integers(0, 30_000), max_size=40), st.integers(1, 20))
-def test_timers_come_due_in_order_and_none_is_missed(moments: list[int], step: int) -> None:
-    queue = TimerQueue(window_ms=10_000)
-    rows = sorted((at, f"w{index}", 0, 0) for index, at in enumerate(moments))
-    came: list[tuple[int, str, int, int]] = []
-    for now in range(0, 40_000, step * 500):
-        if queue.needs_extension(now):
-            begin = queue.window_end_ms
-            end = now + queue.window_ms
-            queue.extend(now, [row for row in rows if begin <= row[0] < end])
-        due = queue.pop_due(now)
-        assert all(timer[0] <= now for timer in due)
-        came += due
-    assert came == rows
-    assert len(queue) == 0
+def test_each_of_two_cancels_is_listed_where_it_arrived():
+    charge, refund, mail = (Command(EntryType.CALL, name, b"[]", 0) for name in ("charge", "refund", "mail"))
+    cancel = Completion(CANCEL, None, 0)
+    names = [entry.name for entry in entries([charge, cancel, refund, cancel, mail])]
+    assert names == ["charge", "cancel requested", "refund", "cancel requested", "mail"]
 
 
 IDS = st.text(min_size=1, max_size=20).filter(lambda text: "\0" not in text)

@@ -1,56 +1,41 @@
-"""Timers: moved, cancelled, and handed out in one order only."""
-
-from __future__ import annotations
+"""`TimerQueue`: every timer comes due once and in order, whether it is added or read from its row."""
 
 from hypothesis import given
 from hypothesis import strategies as st
 
-from durable.cluster.membership.timers import Timers
+from durable.journal.timer_queue import TimerQueue
 
-NAMES = st.sampled_from("abcd")
-STEPS = st.lists(
-    st.one_of(
-        st.tuples(st.just("set"), NAMES, st.integers(0, 20)),
-        st.tuples(st.just("delay"), NAMES, st.integers(0, 20)),
-        st.tuples(st.just("cancel"), NAMES, st.just(0)),
-        st.tuples(st.just("due"), st.just(""), st.integers(0, 20)),
-    ),
-    max_size=300,
-)
+WINDOW_MS = 10_000
+TICK_MS = 500
+END_MS = 60_000
+AROUND_A_TICK_MS = st.sampled_from([ticks * TICK_MS + offset for ticks in range(1, 21) for offset in (-1, 0, 1)])
+DELAYS_MS = st.one_of(st.integers(1, 30_000), AROUND_A_TICK_MS)
+"""Any delay, or one that ends within a millisecond of a tick, as every window does."""
 
 
-@given(STEPS)
-def test_timers_behave_like_a_plain_dictionary(steps: list[tuple[str, str, int]]) -> None:
-    timers = Timers()
-    model: dict[tuple[str, str | int], tuple[int, int]] = {}
-    for number, (what, name, at) in enumerate(steps):
-        key = (name, "")
-        match what:
-            case "set":
-                timers.set(key, at)
-                model[key] = (at, number)
-            case "delay":
-                timers.delay(key, at)
-                if key in model and model[key][0] < at:
-                    model[key] = (at, number)
-            case "cancel":
-                timers.cancel(key)
-                model.pop(key, None)
-            case "due":
-                ready = sorted((when, key) for key, when in model.items() if when[0] <= at)
-                assert timers.pop_due(at) == (ready[0][1] if ready else None)
-                if ready:
-                    del model[ready[0][1]]
-        assert timers.next_deadline() == min((when[0] for when in model.values()), default=None)
-        assert all((key in timers) == (key in model) for key in [(name, "") for name in "abcd"])
+@given(st.lists(st.tuples(st.integers(0, 20), DELAYS_MS), max_size=40), st.integers(1, 20))
+def test_timers_come_due_in_order_and_none_is_missed(steps_and_delays, ticks_per_step):
+    queue = TimerQueue(WINDOW_MS)
+    rows = []
+    due_timers = []
+    for step, now_ms in enumerate(range(0, 20 * ticks_per_step * TICK_MS + END_MS, ticks_per_step * TICK_MS)):
+        if queue.needs_extension(now_ms):
+            queue.extend(now_ms, [row for row in rows if queue.window_end_ms <= row[0] < now_ms + WINDOW_MS])
+        for index, (added_at_step, delay_ms) in enumerate(steps_and_delays):
+            if added_at_step == step:
+                rows.append((now_ms + delay_ms, f"w{index}", 0, 0))
+                queue.add(rows[-1])
+        newly_due = queue.pop_due(now_ms)
+        assert all(fire_at_ms <= now_ms for fire_at_ms, *_ in newly_due)
+        due_timers += newly_due
+    assert due_timers == sorted(rows)
+    assert len(queue) == 0
 
 
-def test_a_timer_moved_a_thousand_times_does_not_fill_the_heap() -> None:
-    timers = Timers()
-    for at in range(10_000):
-        timers.set(("one", ""), float(at))
-    assert len(timers._heap) < 100
-    assert timers.pop_due(9_999.0) == ("one", "")
-    timers.set(("one", ""), 1.0)
-    timers.clear()
-    assert timers.next_deadline() is None
+def test_a_timer_in_the_last_millisecond_of_the_window_is_kept():
+    queue = TimerQueue(WINDOW_MS)
+    queue.extend(0, [])
+    last_timer = (WINDOW_MS - 1, "inside", 0, 0)
+    assert queue.add(last_timer)
+    assert not queue.add((WINDOW_MS, "beyond", 0, 0))
+    assert queue.pop_due(WINDOW_MS) == [last_timer]
