@@ -5,13 +5,13 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING, Any
 
+from durable._wording import counted
 from durable.cli import encryption
 from durable.cli.output import (
     INCOMPLETE,
     OK,
     UsageError,
     complain,
-    counted,
     put_json,
     put_lines,
 )
