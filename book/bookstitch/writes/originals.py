@@ -22,7 +22,6 @@ from typing import NamedTuple
 
 from bookstitch.caching import file_tracer, store
 from bookstitch.caching.file_tracer import version_of
-from bookstitch.caching.fingerprints import ORIGINALS
 from bookstitch.caching.traces import Version
 from bookstitch.config.settings import Settings
 from bookstitch.files import PAGE_SUFFIXES, files, write_atomically
@@ -31,7 +30,6 @@ from bookstitch.notebooks.discovery import Key, is_notebook
 from bookstitch.writes import backups, products, stores
 from bookstitch.writes.products import Product
 
-FOLDER = ORIGINALS
 JOURNAL = "changes.json"  # beside the pending copies
 
 
