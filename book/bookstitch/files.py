@@ -1,4 +1,4 @@
-"""Lists the author's files; also writes a file in one step, and makes a zip."""
+"""Lists and reads the author's files; also writes a file in one step, and makes a zip."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ import threading
 import zipfile
 from collections.abc import Iterator
 from pathlib import Path
+
+from bookstitch.problems import NOT_UTF_8, BookError
 
 PAGE_SUFFIXES = (".md", ".rst", ".ipynb")
 GENERATED = {"__pycache__", "_build", "jupyter_execute", "node_modules"}
@@ -50,6 +52,14 @@ def paths_to_copy(folder: Path, ancestors: frozenset[Path] = frozenset()) -> Ite
         ):
             yield path
             yield from paths_to_copy(path, ancestors)
+
+
+def read_exactly(path: Path) -> str:
+    """Return a file's text with its byte order mark and its own line ends, or "" if there is no such file. Raises `BookError`."""
+    try:
+        return path.read_bytes().decode("utf8") if path.exists() else ""
+    except UnicodeDecodeError:
+        raise BookError([f"{path}: {NOT_UTF_8}"]) from None
 
 
 def modified_ns(path: Path) -> int:

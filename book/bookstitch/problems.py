@@ -13,6 +13,8 @@ DEPENDENCIES = {"sphinx", "docutils", "myst_nb", "myst_parser", "markdown_it", "
 DEPENDENCIES |= {"nbformat", "nbclient", "papermill", "jupytext", "jupyter_client", "ipykernel", "traitlets", "sphinx_external_toc"}
 DEPENDENCIES |= {"pathspec"}
 """The dependencies that `durable-book` installs only with the extra `book`."""
+NOT_UTF_8 = "is not UTF-8; save it in that encoding"
+"""Follows the name of a file that cannot be decoded. No other encoding is tried: a wrong guess would publish wrong letters."""
 
 
 class BookError(Exception):

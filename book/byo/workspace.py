@@ -1,12 +1,9 @@
-"""The reader's files: what `python -m byo start` writes, and how they are read again, however an editor has saved them."""
+"""The reader's files: what `python -m byo start` writes, and how they are read again."""
 
 from __future__ import annotations
 
-import codecs
-import io
 import json
 import os
-import tokenize
 from pathlib import Path
 
 from byo.stages import CLUSTER, ENGINE, STAGES, judge
@@ -45,15 +42,12 @@ def check(stage: int, folder: str | os.PathLike[str] = ".") -> None:
 def read(path: Path) -> str:
     """Return a file's text. Raises `Unreadable`."""
     try:
-        data = path.read_bytes()
-        if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # Notepad's "Unicode", and PowerShell's `>`
-            return data.decode("utf-16")
-        return data.decode(tokenize.detect_encoding(io.BytesIO(data).readline)[0])
+        return path.read_text("utf-8-sig")
     except FileNotFoundError:
         raise Unreadable(f"there is no {path}. Go to your folder, or make one with `python -m byo start FOLDER`") from None
     except OSError as error:
         raise Unreadable(f"{path} cannot be read: {error.strerror}") from None
-    except (SyntaxError, UnicodeError, LookupError):
+    except UnicodeDecodeError:
         raise Unreadable(f"{path} is not UTF-8. Save it again with that encoding") from None
 
 

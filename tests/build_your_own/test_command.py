@@ -46,15 +46,16 @@ def test_reader_can_start_check_and_fix_a_workspace_without_losing_files(tmp_pat
     assert byo.judge(2, {"engine.py": solution(1)}).text().splitlines()[-1] in said
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf8"])
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf8"])
 @pytest.mark.parametrize("newline", ["\r\n", "\r"])
 def test_a_file_is_read_however_it_was_saved(tmp_path: Path, encoding: str, newline: str) -> None:
     (tmp_path / "engine.py").write_text(f"# Zoë, 李\n{solution(1)}", encoding, newline=newline)
     byo.check(1, tmp_path)
 
 
-def test_a_file_that_is_not_utf8_is_named(tmp_path: Path) -> None:
-    (tmp_path / "engine.py").write_text(f"{solution(1)}# Zoë\n", "cp1252")
+@pytest.mark.parametrize("encoding", ["cp1252", "utf-16"])
+def test_a_file_that_is_not_utf8_is_named(tmp_path: Path, encoding: str) -> None:
+    (tmp_path / "engine.py").write_text(f"{solution(1)}# Zoë\n", encoding)
     assert python(tmp_path, "byo", "check") == (2, "byo: engine.py is not UTF-8. Save it again with that encoding.\n")
 
 

@@ -31,6 +31,7 @@ from bookstitch.directives.live import Running
 from bookstitch.display import with_code
 from bookstitch.markup import Markup, tag
 from bookstitch.messages import catalog, translate
+from bookstitch.notebooks.discovery import read_code
 from bookstitch.privacy.leaks import find_leak
 from bookstitch.rendering.directive_cache import cached_call
 from bookstitch.stitching.build_state import page_of
@@ -75,7 +76,7 @@ class Exercise(Running):
 def start_and_solution(exercise: str, folder: Path) -> list[str]:
     """Read the starting program and the solution."""
     exercise_folder = folder.joinpath(*exercise.split("."))
-    return [(exercise_folder / f"{name}.py").read_text("utf8") for name in ("start", "solution")]
+    return [read_code(exercise_folder, name) for name in ("start.py", "solution.py")]
 
 
 MIDDLE = Markup("<!-- -->")

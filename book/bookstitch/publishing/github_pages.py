@@ -9,7 +9,6 @@ bookstitch is not on PyPI, where anybody could take its name. So the book carrie
 from __future__ import annotations
 
 import base64
-import codecs
 import hashlib
 import json
 import re
@@ -18,8 +17,9 @@ import sys
 from pathlib import Path
 
 from bookstitch import advice
-from bookstitch.files import files, make_zip, write_atomically
+from bookstitch.files import files, make_zip, read_exactly, write_atomically
 from bookstitch.git import repository_top
+from bookstitch.problems import BookError
 from bookstitch.publishing import versions
 
 PACKAGE = Path(__file__).parents[1]
@@ -43,12 +43,15 @@ def set_up(root: Path, extras: str = "", *, is_strict: bool = True, is_bare: boo
 
     A strict workflow publishes nothing if the build has a warning. A bare one installs only bookstitch, and not the author's
     `requirements.txt`, unless that file names bookstitch already.
+
+    Raises `BookError`, before it writes anything, if a file that it would edit is not UTF-8.
     """
     root = root.resolve()
     repository = repository_top(root)
     book_folder = root.relative_to(repository).as_posix()
-    is_bare = is_bare and not re.search(VENDORED_WHEEL, read_exactly(root / "requirements.txt")[0])
-    workflow_text, _ = read_exactly(repository / WORKFLOW)
+    edited_paths = (root / "requirements.txt", repository / WORKFLOW, root / ".gitignore")
+    requirements_text, workflow_text, _ = map(read_exactly, edited_paths)
+    is_bare = is_bare and not re.search(VENDORED_WHEEL, requirements_text)
     extras = extras or "".join(re.findall(BARE_INSTALL_COMMAND, workflow_text)[:1])
     wheel_path = replace_wheel(root)
     requirement = f"{wheel_path}[{extras}]" if extras else wheel_path
@@ -75,9 +78,9 @@ def replace_wheel(root: Path) -> str:
 def require_wheel(root: Path, wheel_path: str, requirement: str) -> list[str]:
     """Name the new wheel in `requirements.txt`: in the place of an earlier one, or else as ``requirement``. Returns notes."""
     requirements_path = root / "requirements.txt"
-    text, encoding = read_exactly(requirements_path)
+    text = read_exactly(requirements_path)
     if re.search(VENDORED_WHEEL, text):
-        requirements_path.write_bytes(re.sub(VENDORED_WHEEL, wheel_path, text).encode(encoding))
+        requirements_path.write_bytes(re.sub(VENDORED_WHEEL, wheel_path, text).encode("utf8"))
         return []
     comment = "# Add the packages that your notebooks import. bookstitch is not on PyPI, so the book carries a copy."
     add_lines(requirements_path, [comment, requirement])
@@ -89,8 +92,7 @@ def require_wheel(root: Path, wheel_path: str, requirement: str) -> list[str]:
 
 def requirements(root: Path) -> list[str]:
     """Return the lines of `requirements.txt`, and the requirements of bookstitch with the extras that are named there."""
-    text, _ = read_exactly(root / "requirements.txt")
-    text = text.lstrip("\ufeff")
+    text = read_exactly(root / "requirements.txt").removeprefix("\N{BYTE ORDER MARK}")
     bracketed_extras = "".join(re.findall(VENDORED_WHEEL + r"(\[.*\])", text))
     extras = re.findall(r"[\w-]+", bracketed_extras)
     metadata = (TEMPLATE / "METADATA.txt").read_text("utf8")
@@ -113,7 +115,12 @@ def version_notes(root: Path) -> list[str]:
             return [f"{difference} The older one may publish what yours holds back. Run `{command}`, and commit its changes."]
         if wheel_version > Version(own_version()):  # that command would undo a co-author's upgrade
             return [f"{difference} Upgrade yours to see the site as it will be published."]
-    package_names = versions.outdated_packages(root, requirements(root))
+    if not versions.is_generated(root / versions.FILE):
+        return []
+    try:
+        package_names = versions.outdated_packages(root, requirements(root))
+    except BookError as error:  # the site does not depend on that file
+        return list(error.problems)
     if not package_names:
         return []
     listing = ", ".join(package_names[:NAMES_LISTED]) + (" and more" if len(package_names) > NAMES_LISTED else "")
@@ -126,7 +133,7 @@ def set_up_workflow(repository: Path, book_folder: str, install_command: str, *,
     template = (TEMPLATE / "pages.yml").read_text("utf8")
     folders = {".": book_folder, "_build/html": Path(book_folder, "_build/html").as_posix()}
     if path.exists():
-        text = path.read_bytes().decode("utf8", "surrogateescape")
+        text = read_exactly(path)
         for folder in folders.values():  # release 0.5.0 escaped them
             text = text.replace(json.dumps(folder), yaml_string(folder))
         working_directories = re.findall(r'working-directory: (".*")', text) or ['"."']
@@ -186,20 +193,13 @@ def set_up_binder(repository: Path, book_folder: str) -> list[str]:
     return []
 
 
-def read_exactly(path: Path) -> tuple[str, str]:
-    """Return a file's text, or "", and an encoding that gives its bytes back. In PowerShell, `pip freeze >` writes UTF-16."""
-    content = path.read_bytes() if path.exists() else b""
-    encoding = "utf-16-le" if content.startswith(codecs.BOM_UTF16_LE) else "latin-1"
-    return content.decode(encoding), encoding
-
-
 def add_lines(path: Path, lines: list[str]) -> None:
-    """Append the lines that a file lacks."""
-    old_text, encoding = read_exactly(path)
+    """Append the lines that a file lacks. Raises `BookError`."""
+    old_text = read_exactly(path)
     if missing_lines := [line for line in lines if line not in old_text.splitlines()]:
         line_break = "\n" if old_text and not old_text.endswith("\n") else ""
         new_text = old_text + line_break + "".join(f"{line}\n" for line in missing_lines)
-        path.write_bytes(new_text.encode(encoding))
+        path.write_bytes(new_text.encode("utf8", "surrogateescape"))  # a line may hold a file's name
 
 
 def own_version() -> str:
@@ -208,7 +208,7 @@ def own_version() -> str:
 
 
 def write_wheel(folder: Path) -> Path:
-    """Pack this package. The template has its metadata, since an installation as part of `durable-book` has none of its own."""
+    """Pack this package. The template has its metadata, since that of an editable installation may be out of date."""
     metadata = (TEMPLATE / "METADATA.txt").read_text("utf8")
     versioned_name = f"bookstitch-{own_version()}"
     members = {path.relative_to(PACKAGE.parent).as_posix(): path.read_bytes() for path in files(PACKAGE)}

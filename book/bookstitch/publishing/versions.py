@@ -68,9 +68,7 @@ def write(root: Path, requirements: Iterable[str]) -> None:
 
 
 def outdated_packages(root: Path, requirements: list[str]) -> list[str]:
-    """Return the packages that are pinned to another version than the installed one, or are required and not pinned."""
-    if not is_generated(root / FILE):
-        return []
+    """Return the packages that a generated file pins to another version than the installed one, or lacks although required."""
     pinned_versions = dict(re.findall(r"^(\S+)==(\S+)", (root / FILE).read_text("utf8", "replace"), re.MULTILINE))
     required_names = {canonical_name(name) for line in requirements for name in re.findall(r"^\w[\w.-]*", line)}
     versions = installed_versions(requirements)

@@ -32,8 +32,8 @@ def replay(tmp_path, data: bytes) -> int:
     return main(["replay", "durable", str(tmp_path / "one.jsonl")])
 
 
-def test_an_export_replays_in_every_encoding_and_with_any_line_ends(export, tmp_path) -> None:
-    for encoding in "utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "cp1252":
+def test_an_export_replays_with_a_byte_order_mark_and_with_any_line_ends(export, tmp_path) -> None:
+    for encoding in "utf-8", "utf-8-sig":
         for line_end in "\n", "\r\n", "\r", " \n\t \n":
             assert replay(tmp_path, (line_end + export.replace("\n", line_end)).encode(encoding)) == 0, (encoding, line_end)
 
@@ -45,6 +45,7 @@ def test_a_damaged_export_is_refused_with_the_cause(export, tmp_path, capsys) ->
         (export.replace('"metadata"', '"other"').encode(), "missing required field `metadata`"),
         (export[:-5].encode(), "line 4: "),
         (export.replace("\\u00eb", "ë").encode("cp1252"), "Save it as UTF-8"),
+        (export.encode("utf-16"), "Save it as UTF-8"),
         (b'{"a":' + b"[" * 100_000, "line 1: "),
         (b" \n", "it is empty"),
     ]:

@@ -1,0 +1,119 @@
+"""The author's files are UTF-8, with or without a byte order mark and CRLF. A file in another encoding is named, never guessed."""
+
+import json
+
+import pytest
+from bookmaker import markdown, marker
+from bookstitch.adoption.course import adopt
+from coursemaker import Course
+
+TITLE = "Część pierwsza"
+TEXT_NOTEBOOK = f"---\nkernelspec:\n  name: python3\n  display_name: Python\n---\n# {TITLE}\n\n```{{code-cell}}\n1\n```\n"
+NOTEBOOK = json.dumps({"cells": [markdown(f"# {TITLE}")], "metadata": {}, "nbformat": 4, "nbformat_minor": 4}, ensure_ascii=False)
+PAGES = {"page.md": f"# {TITLE}\n", "page.rst": f"{TITLE}\n{'=' * 20}\n", "page.ipynb": NOTEBOOK, "text.md": TEXT_NOTEBOOK}
+other_encodings = pytest.mark.parametrize("encoding", ["cp1250", "utf-16"])
+
+
+@pytest.fixture
+def course(tmp_path):
+    new_course = Course(tmp_path / "course")
+    new_course.page("README", "# Waves")
+    new_course.chapter("lab", markdown("# Lab"))
+    return new_course
+
+
+def save(course, name, text, encoding):
+    """Write a file as an editor on Windows does."""
+    (course.root / name).parent.mkdir(exist_ok=True)
+    (course.root / name).write_text(text, encoding, newline="\r\n")
+
+
+def init(course):
+    return "\n".join(adopt(course.root, run=False))
+
+
+def test_files_with_a_byte_order_mark_and_crlf_are_published_as_typed(course):
+    for number, (name, text) in enumerate(PAGES.items()):
+        save(course, f"{number}-{name}", text, "utf-8-sig")
+    save(course, "code.txt", f"title = {TITLE!r}", "utf-8-sig")
+    save(course, "loads.md", TEXT_NOTEBOOK.replace("\n1\n", "\n:load: code.txt\n"), "utf-8-sig")
+    init(course)
+    course.build("-W")
+    for name in ("0-page", "1-page", "2-page", "3-text"):
+        assert course.texts(name, "h1") == [TITLE]
+    assert course.texts("loads", ".cell_input") == [f"title = {TITLE!r}"]
+
+
+@other_encodings
+@pytest.mark.parametrize("name", PAGES)
+def test_init_leaves_out_a_page_in_another_encoding_and_names_it(course, name, encoding):
+    save(course, name, PAGES[name], encoding)
+    assert f"Left out {name}: it is not UTF-8" in init(course)
+
+
+@other_encodings
+def test_a_listed_page_in_another_encoding_stops_the_build(course, encoding):
+    init(course)
+    save(course, "README.md", f"# {TITLE}", encoding)
+    outcome = course.command("build")
+    assert outcome.status == 1
+    assert "README.md: is not UTF-8" in outcome.text
+
+
+@other_encodings
+def test_a_demo_in_another_encoding_stops_the_build(course, encoding):
+    course.page("README", f"# Waves\n\n{marker(1)}")
+    save(course, "demos/01-first.md", TEXT_NOTEBOOK, "utf8")
+    init(course)
+    save(course, "demos/01-first.md", TEXT_NOTEBOOK, encoding)
+    [problem] = [line for line in course.command("build").text.splitlines() if "demos/01-first.md" in line]
+    assert "is not UTF-8" in problem
+
+
+def test_a_loaded_file_in_another_encoding_is_named_instead_of_its_notebook(course):
+    save(course, "code.txt", f"# {TITLE}", "cp1250")
+    save(course, "loads.md", TEXT_NOTEBOOK.replace("\n1\n", "\n:load: code.txt\n"), "utf8")
+    assert "Left out loads.md: it cannot be read: code.txt is not UTF-8" in init(course)
+
+
+def test_a_table_in_another_encoding_is_named_by_its_directive(course):
+    save(course, "table.csv", f"1,{TITLE}", "cp1250")
+    course.page("README", "# Waves\n\n```{csv-table}\n:file: table.csv\n```")
+    init(course)
+    assert "README.md:3: the file of this {csv-table} is not UTF-8" in course.command("build").text
+
+
+@other_encodings
+@pytest.mark.parametrize("name", ["requirements.txt", ".gitignore"])
+def test_a_list_in_another_encoding_is_named_and_left_as_it_is(course, name, encoding):
+    save(course, name, f"numpy\n# {TITLE}\n", encoding)
+    content = (course.root / name).read_bytes()
+    assert f"{name}: is not UTF-8" in init(course)
+    assert course.command("workflow").status == 1
+    assert (course.root / name).read_bytes() == content
+    assert not (course.root / "vendor").exists()
+
+
+def test_students_work_that_cannot_be_ignored_is_named_and_ignored_later(course):
+    course.write("submitted/ada/sheet.txt", "42")
+    save(course, ".gitignore", "notes\n", "utf-16")
+    assert "so that git ignores submitted" in init(course)
+    save(course, ".gitignore", "notes\n", "utf8")
+    assert course.command("workflow").status == 0
+    assert "/submitted" in (course.root / ".gitignore").read_text("utf8").splitlines()
+
+
+def test_requirements_in_another_encoding_do_not_stop_a_build(course):
+    init(course)
+    save(course, "requirements.txt", "numpy\n", "utf-16")
+    assert "requirements.txt: is not UTF-8" in course.build().text
+
+
+def test_requirements_in_another_encoding_stop_a_zip_that_would_lack_the_files_they_name(course):
+    init(course)
+    course.append("conf.py", "bookstitch_launch = ['zip']")
+    save(course, "requirements.txt", "-r base.txt\n", "utf-16")
+    outcome = course.command("build")
+    assert outcome.status == 1
+    assert "requirements.txt: is not UTF-8" in outcome.text
+    assert "Traceback" not in outcome.text
