@@ -44,7 +44,7 @@ try:
     )
     from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 except ImportError as missing:
-    raise ImportError("tracing needs the package opentelemetry-api: pip install 'durable-book[otel]'") from missing
+    raise ImportError("tracing needs the package opentelemetry-api: run pip install '.[otel]' in the clone of durable") from missing
 
 __all__ = ["Tracing"]
 

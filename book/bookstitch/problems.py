@@ -12,7 +12,7 @@ from contextlib import contextmanager
 DEPENDENCIES = {"sphinx", "docutils", "myst_nb", "myst_parser", "markdown_it", "mdit_py_plugins", "yaml", "filelock"}
 DEPENDENCIES |= {"nbformat", "nbclient", "papermill", "jupytext", "jupyter_client", "ipykernel", "traitlets", "sphinx_external_toc"}
 DEPENDENCIES |= {"pathspec"}
-"""The dependencies that `durable-book` installs only with the extra `book`."""
+"""The packages that are missing if bookstitch was installed with `--no-deps`, or is imported from a clone."""
 NOT_UTF_8 = "is not UTF-8; save it in that encoding"
 """Follows the name of a file that cannot be decoded. No other encoding is tried: a wrong guess would publish wrong letters."""
 
@@ -50,4 +50,4 @@ def needing_dependencies() -> Iterator[None]:
         package, _, _ = (error.name or "").partition(".")
         if package not in DEPENDENCIES:
             raise
-        raise BookError([f"bookstitch needs {package}, which is not installed: pip install 'durable-book[book]'"]) from error
+        raise BookError([f"bookstitch needs {package}, which is not installed: in its clone, run pip install ./book"]) from error

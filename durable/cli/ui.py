@@ -23,7 +23,7 @@ try:
     import uvicorn
     from starlette.middleware.trustedhost import TrustedHostMiddleware
 except ImportError as missing:
-    raise ImportError("`durable ui` needs the package uvicorn: pip install 'durable-book[ui]'") from missing
+    raise ImportError("`durable ui` needs the package uvicorn: run pip install '.[ui]' in the clone of durable") from missing
 
 TOKEN = "DURABLE_UI_TOKEN"
 METRICS_TOKEN = "DURABLE_METRICS_TOKEN"

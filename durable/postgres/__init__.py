@@ -28,7 +28,7 @@ that reconnect, and background tasks.
 try:
     import psycopg  # noqa: F401
 except ImportError as missing:
-    raise ImportError("PostgreSQL needs psycopg: run pip install 'durable-book[postgres]'") from missing
+    raise ImportError("PostgreSQL needs psycopg: run pip install '.[postgres]' in the clone of durable") from missing
 
 from durable.postgres.caller_transaction import cancel, cancel_async, result, result_async, send, send_async, submit, submit_async
 from durable.postgres.schema import migrate

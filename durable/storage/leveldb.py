@@ -1,7 +1,7 @@
 """A store in LevelDB: the smaller, older engine, for folders and machines that have it.
 
 Why it exists: to show that the journal needs nothing but ordered keys and atomic batches, and that a cluster
-may mix engines. It needs the extra: ``pip install 'durable-book[leveldb]'``.
+may mix engines. It needs the extra: ``pip install '.[leveldb]'``.
 
 How it works: ``write`` appends to LevelDB's write-ahead log without waiting, and ``sync`` makes the log durable. LevelDB
 has no call for the latter, and a write with ``sync=True`` is not a substitute:
@@ -49,7 +49,7 @@ try:
     import plyvel
 except ImportError as missing:
     raise ImportError(
-        "LevelDB needs the package plyvel, which is not installed here: pip install 'durable-book[leveldb]'. "
+        "LevelDB needs the package plyvel, which is not installed here: run pip install '.[leveldb]' in the clone of durable. "
         "Or use RocksDB instead: durable.storage.RocksDBStore."
     ) from missing
 

@@ -33,7 +33,7 @@ try:
     import markupsafe  # noqa: F401
     from starlette.types import ASGIApp
 except ImportError as missing:
-    raise ImportError(f"the web UI needs the package {missing.name}: pip install 'durable-book[ui]'") from missing
+    raise ImportError(f"the web UI needs the package {missing.name}: run pip install '.[ui]' in the clone of durable") from missing
 
 from durable.ui.access_control import Allow, Guard
 from durable.ui.data_source import Runtime

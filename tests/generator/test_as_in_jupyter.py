@@ -188,4 +188,4 @@ def test_new_works_without_dependencies_and_build_says_what_to_install(tmp_path)
         return subprocess.run([sys.executable, "-c", program, *arguments], cwd=tmp_path, capture_output=True, text=True)
 
     assert bookstitch("new", ".").returncode == 0
-    assert re.fullmatch(r"bookstitch needs \w+, which is not installed: pip install .*\n", bookstitch("build").stderr)
+    assert re.fullmatch(r"bookstitch needs \w+, which is not installed: .* pip install ./book\n", bookstitch("build").stderr)

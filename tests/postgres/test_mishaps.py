@@ -47,7 +47,7 @@ def test_without_psycopg_the_error_names_the_extra():
         except ImportError as error:
             print(error)
     """
-    assert "durable-book[postgres]" in output_of(program)
+    assert ".[postgres]" in output_of(program)
 
 
 def test_a_database_that_is_not_utf8_is_refused(db: Schema):

@@ -12,7 +12,7 @@ from support import postgres_servers
 
 pytestmark = pytest.mark.slow
 
-REMEDY = "pip install 'durable-book[rocksdb]'"
+REMEDY = "pip install '.[rocksdb]'"
 SHOP = """
 from durable import *
 import durable

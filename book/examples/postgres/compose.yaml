@@ -25,7 +25,7 @@ services:
         FROM python:3.12-slim
         COPY pyproject.toml README.md CHANGELOG.md LICENSE /src/
         COPY durable /src/durable
-        COPY book/bookstitch /src/book/bookstitch
+        COPY book/byo /src/book/byo
         RUN pip install --no-cache-dir '/src[postgres,cli]'
         COPY book/examples/postgres/payments.py /app/
         WORKDIR /app

@@ -453,7 +453,7 @@ def test_without_plyvel_the_message_names_the_extra() -> None:
         except ImportError as error:
             print(error)
     """
-    assert "pip install 'durable-book[leveldb]'" in output_of(program)
+    assert "pip install '.[leveldb]'" in output_of(program)
 
 
 def test_a_url_names_the_engine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
