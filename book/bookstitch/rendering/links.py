@@ -108,8 +108,9 @@ class Links:
     def unpack_attachments(self, cell: Any, folder: Path) -> None:
         """Turn the images that were pasted into a cell into files in that folder."""
         for name, mime_bundle in sorted(cell.get("attachments", {}).items(), reverse=True):  # `a.png2` before `a.png`
-            for mime_type, data in mime_bundle.items():
-                text = join_lines(data)
+            picture_types = [mime_type for mime_type in mime_bundle if mime_type.startswith("image/")]
+            for mime_type in picture_types[:1] or mime_bundle:  # a picture may have a text beside it
+                text = join_lines(mime_bundle[mime_type])
                 try:
                     content = text.encode() if "<" in text else base64.b64decode(text)
                 except ValueError as error:
