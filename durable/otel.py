@@ -64,9 +64,9 @@ class Tracing(Observer):
     - ``continue_as_new`` begins a new trace that links to the old one.
     - A function with ``executor="process"`` gets a span for each attempt too. But its code runs in another process, where that span
       is not the current span.
-    - A span that the workflow's own code makes becomes part of the execution's trace, unless it begins during a replay, in which
-      case it is dropped. Do not keep such a span open while the workflow waits: the runtime may unload a waiting execution from
-      memory, and that ends the span.
+    - A span that the workflow's own code makes becomes part of the execution's trace, unless it begins during a replay. A
+      parent-based sampler, which is the default, then drops it, but ``always_on`` and ``traceidratio`` export it again. Do not keep
+      such a span open while the workflow waits: the runtime may unload a waiting execution from memory, and that ends the span.
     - A process that is killed never reports the span of the attempt that it was running.
     """
 

@@ -41,8 +41,8 @@ class Child(Operation[R]):
     def cancel(self, msg: Any | None = MISSING) -> bool:
         """Ask the child to stop, and stop waiting for it.
 
-        This is the only way to stop a detached child, which runs on if a wait for it times out, loses in `Context.first`, or is
-        cancelled.
+        This is the only way to stop a detached child from its parent. Such a child runs on if a wait for it times out, loses in
+        `Context.first`, or is cancelled.
 
         Args:
             msg: as for `asyncio.Future.cancel`; leave it out.
