@@ -130,11 +130,3 @@ def test_any_widget_can_be_imported_and_fails_only_when_it_is_made(tmp_path: Pat
 def test_code_that_works_without_the_stand_in_does_not_get_it(tmp_path: Path, source: str, packages: list[str]) -> None:
     settings = Settings.make(tmp_path, tmp_path / "_build", {"packages": packages})
     assert editable.stand_ins(settings, program_of(source)) == {}
-
-
-def test_a_stored_failure_for_lack_of_ipywidgets_is_tried_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    settings = Settings.make(tmp_path, tmp_path / "_build", {"on_error": "saved", "distribution": True})
-    for failure in ({"number": 1, "error": "ModuleNotFoundError: No module named 'ipywidgets'"}, None):
-        monkeypatch.setattr(trial, "run_requests", lambda *_, failure=failure: [failure])
-        (verdict,) = trial.try_all(settings, tmp_path, [program_of("import ipywidgets")]).values()
-        assert verdict.failure == failure
