@@ -524,3 +524,9 @@ def test_version_0_9_is_older_although_it_sorts_later_as_text(course):
     pretend_vendored_version(course, "0.9.0")
     [note] = github_pages.version_notes(course.root)
     assert "The older one may publish" in note
+
+
+def test_a_damaged_picture_in_a_chapter_is_named(course):
+    course.chapter("week1/lab", {**markdown("# Lab\n\n![x](attachment:a)"), "attachments": {"a": {"image/png": "x"}}})
+    init(course)
+    assert "week1/lab.ipynb: cell 1: the attachment 'a' is damaged" in course.command("build").text

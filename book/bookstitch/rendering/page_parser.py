@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import copy
 import json
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -56,12 +57,19 @@ class PageParser(Parser):  # type: ignore[misc]
                     page_of(env).assignments[page_name] = "only MyST-NB reads this format, so the solutions are published"
                 super().parse(inputstring, document)
         except BookError as error:
-            page_of(env).problems += error.problems
+            give_up(document, path, error.problems)
         except BadRequest as error:
-            page_of(env).problems.append(f"{page_name}: {str(error).removeprefix(f'{page_name}: ')}")
+            give_up(document, path, [f"{page_name}: {str(error).removeprefix(f'{page_name}: ')}"])
         finally:
             if is_whole_page:
                 document.attributes.pop("nb_renderer", None)  # it cannot be saved with the page
+
+
+def give_up(document: nodes.document, path: Path, problems: Iterable[str]) -> None:
+    """Record why a page cannot be parsed. MyST's transforms still run, and fail unless its parser has reached the end of a text."""
+    env = document.settings.env
+    page_of(env).problems += problems
+    parse_markdown(document, Notebook(build_of(env).settings.name(path), path, empty_notebook()), "")
 
 
 def parse_markdown(document: nodes.document, page: Notebook, text: str) -> None:
