@@ -6,11 +6,16 @@ import pytest
 from bookmaker import markdown, marker
 from bookstitch.adoption.course import adopt
 from coursemaker import Course
+from sitefiles import files_with
 
 TITLE = "Część pierwsza"
 TEXT_NOTEBOOK = f"---\nkernelspec:\n  name: python3\n  display_name: Python\n---\n# {TITLE}\n\n```{{code-cell}}\n1\n```\n"
 NOTEBOOK = json.dumps({"cells": [markdown(f"# {TITLE}")], "metadata": {}, "nbformat": 4, "nbformat_minor": 4}, ensure_ascii=False)
 PAGES = {"page.md": f"# {TITLE}\n", "page.rst": f"{TITLE}\n{'=' * 20}\n", "page.ipynb": NOTEBOOK, "text.md": TEXT_NOTEBOOK}
+TABLES = {
+    "page.md": "# Waves\n\n\n```{csv-table}\n:file: table.csv\n```",
+    "page.rst": "Waves\n=====\n\n.. csv-table::\n   :file: table.csv\n",
+}
 other_encodings = pytest.mark.parametrize("encoding", ["cp1250", "utf-16"])
 
 
@@ -30,6 +35,12 @@ def save(course, name, text, encoding):
 
 def init(course):
     return "\n".join(adopt(course.root, run=False))
+
+
+def page_with_exam(name):
+    text = f"# {TITLE}\n\n{marker(2)}\n"
+    notebook = {**json.loads(NOTEBOOK), "cells": [markdown(text)]}
+    return json.dumps(notebook, ensure_ascii=False) if name.endswith(".ipynb") else text
 
 
 def test_files_with_a_byte_order_mark_and_crlf_are_published_as_typed(course):
@@ -76,11 +87,14 @@ def test_a_loaded_file_in_another_encoding_is_named_instead_of_its_notebook(cour
     assert "Left out loads.md: it cannot be read: code.txt is not UTF-8" in init(course)
 
 
-def test_a_table_in_another_encoding_is_named_by_its_directive(course):
+@pytest.mark.parametrize("name", TABLES)
+def test_a_table_in_another_encoding_is_named(course, name):
     save(course, "table.csv", f"1,{TITLE}", "cp1250")
-    course.page("README", "# Waves\n\n```{csv-table}\n:file: table.csv\n```")
+    course.write(name, TABLES[name])
     init(course)
-    assert "README.md:3: the file of this {csv-table} is not UTF-8" in course.command("build").text
+    outcome = course.command("build")
+    assert outcome.status == 1
+    assert f"{name}:4: table.csv is not UTF-8" in outcome.text
 
 
 @other_encodings
@@ -117,3 +131,39 @@ def test_requirements_in_another_encoding_stop_a_zip_that_would_lack_the_files_t
     assert outcome.status == 1
     assert "requirements.txt: is not UTF-8" in outcome.text
     assert "Traceback" not in outcome.text
+
+
+@other_encodings
+@pytest.mark.parametrize("name", ["week2.md", "week2.ipynb"])
+@pytest.mark.parametrize("has_other_demo", [False, True])
+def test_init_publishes_no_demo_that_a_page_in_another_encoding_may_hold_back(course, name, encoding, has_other_demo):
+    if has_other_demo:
+        course.page("README", f"# Waves\n\n{marker(1)}")
+        course.notebook("01-first", markdown("# First"))
+    course.notebook("02-exam", markdown("# zebraexam"))
+    save(course, name, page_with_exam(name), encoding)
+    assert "Left out demos/02-exam.ipynb" in init(course)
+    course.build("-W")
+    assert not files_with(course.root, "zebraexam")
+
+
+@other_encodings
+@pytest.mark.parametrize("name", ["week2.md", "week2.ipynb"])
+def test_an_unlisted_page_in_another_encoding_holds_back_its_demo(course, name, encoding):
+    course.page("README", f"# Waves\n\n{marker(1)}")
+    course.notebook("01-first", markdown("# zebrafirst"))
+    init(course)
+    course.notebook("02-exam", markdown("# zebraexam"))
+    save(course, name, page_with_exam(name), encoding)
+    course.build("-W")
+    assert files_with(course.root, "zebrafirst")
+    assert not files_with(course.root, "zebraexam")
+
+
+def test_the_build_names_the_page_in_another_encoding_for_which_it_holds_back_a_demo(course):
+    course.page("README", f"# Waves\n\n{marker(1)}")
+    course.notebook("01-first", markdown("# First"))
+    init(course)
+    course.notebook("02-exam", markdown("# Exam"))
+    save(course, "notes.md", TITLE, "cp1250")
+    assert "demos/02-exam.ipynb is held back: notes.md may show it as a demo, and is not UTF-8" in course.build().text
