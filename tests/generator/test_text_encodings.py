@@ -62,6 +62,23 @@ def test_init_leaves_out_a_page_in_another_encoding_and_names_it(course, name, e
     assert f"Left out {name}: it is not UTF-8" in init(course)
 
 
+def test_a_page_that_was_left_out_is_published_once_it_is_saved_as_utf_8_and_listed(course):
+    save(course, "page.md", PAGES["page.md"], "cp1250")
+    init(course)
+    save(course, "page.md", PAGES["page.md"], "utf8")
+    course.write("_toc.yml", (course.root / "_toc.yml").read_text("utf8").replace("# - file: page.md", "- file: page.md"))
+    course.build("-W")
+    assert course.texts("page", "h1") == [TITLE]
+
+
+@other_encodings
+def test_a_bibliography_in_another_encoding_is_named(course, encoding):
+    init(course)
+    course.append("conf.py", "extensions += ['sphinxcontrib.bibtex']\nbibtex_bibfiles = ['references.bib']")
+    save(course, "references.bib", f"@misc{{first, title = {{{TITLE}}}}}", encoding)
+    assert "references.bib: is not UTF-8" in course.command("build").text
+
+
 @other_encodings
 def test_a_listed_page_in_another_encoding_stops_the_build(course, encoding):
     init(course)
