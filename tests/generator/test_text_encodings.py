@@ -177,6 +177,19 @@ def test_an_unlisted_page_in_another_encoding_holds_back_its_demo(course, name, 
     assert not files_with(course.root, "zebraexam")
 
 
+@other_encodings
+def test_a_demo_is_published_once_its_page_is_saved_as_utf_8_and_listed(course, encoding):
+    course.page("README", f"# Waves\n\n{marker(1)}")
+    course.notebook("01-first", markdown("# First"))
+    course.notebook("02-exam", markdown("# zebraexam"))
+    save(course, "week2.md", page_with_exam("week2.md"), encoding)
+    init(course)
+    save(course, "week2.md", page_with_exam("week2.md"), "utf8")
+    course.write("_toc.yml", (course.root / "_toc.yml").read_text("utf8").replace("# - file: week2.md", "- file: week2.md"))
+    course.build("-W")
+    assert "week2.html" in files_with(course.root, "zebraexam")
+
+
 def test_the_build_names_the_page_in_another_encoding_for_which_it_holds_back_a_demo(course):
     course.page("README", f"# Waves\n\n{marker(1)}")
     course.notebook("01-first", markdown("# First"))
