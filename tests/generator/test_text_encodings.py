@@ -195,5 +195,30 @@ def test_the_build_names_the_page_in_another_encoding_for_which_it_holds_back_a_
     course.notebook("01-first", markdown("# First"))
     init(course)
     course.notebook("02-exam", markdown("# Exam"))
-    save(course, "notes.md", TITLE, "cp1250")
+    save(course, "notes.md", TITLE, "utf-16")
     assert "demos/02-exam.ipynb is held back: notes.md may show it as a demo, and is not UTF-8" in course.build().text
+
+
+@other_encodings
+@pytest.mark.parametrize("is_there_at_init", [False, True])
+def test_a_file_in_another_encoding_that_a_draft_includes_holds_back_its_demo(course, encoding, is_there_at_init):
+    course.page("README", f"# Waves\n\n{marker(1)}")
+    course.notebook("01-first", markdown("# zebrafirst"))
+    if not is_there_at_init:
+        init(course)
+    course.notebook("02-exam", markdown("# zebraexam"))
+    course.write("week2.md", "---\ndraft: true\n---\n# Week 2\n\n```{include} exam.txt\n```\n")
+    save(course, "exam.txt", page_with_exam("exam.txt"), encoding)
+    if is_there_at_init:
+        init(course)
+    course.build("-W")
+    assert files_with(course.root, "zebrafirst")
+    assert not files_with(course.root, "zebraexam")
+
+
+def test_a_licence_in_an_8_bit_encoding_holds_back_no_lesson(course):
+    save(course, "LICENSE.md", "Copyright © 2020", "cp1252")
+    course.notebook("01-first", markdown("# zebrafirst"))
+    init(course)
+    course.build("-W")
+    assert files_with(course.root, "zebrafirst")
