@@ -178,9 +178,11 @@ def test_an_unlisted_page_in_another_encoding_holds_back_its_demo(course, name, 
 
 
 @other_encodings
-def test_a_demo_is_published_once_its_page_is_saved_as_utf_8_and_listed(course, encoding):
-    course.page("README", f"# Waves\n\n{marker(1)}")
-    course.notebook("01-first", markdown("# First"))
+@pytest.mark.parametrize("has_other_demo", [False, True])
+def test_a_demo_is_published_once_its_page_is_saved_as_utf_8_and_listed(course, encoding, has_other_demo):
+    if has_other_demo:
+        course.page("README", f"# Waves\n\n{marker(1)}")
+        course.notebook("01-first", markdown("# First"))
     course.notebook("02-exam", markdown("# zebraexam"))
     save(course, "week2.md", page_with_exam("week2.md"), encoding)
     init(course)
@@ -213,6 +215,23 @@ def test_a_file_in_another_encoding_that_a_draft_includes_holds_back_its_demo(co
         init(course)
     course.build("-W")
     assert files_with(course.root, "zebrafirst")
+    assert not files_with(course.root, "zebraexam")
+
+
+@other_encodings
+@pytest.mark.parametrize("request_text", ["```{demo} demos/02-część.ipynb\n```", "```{include} część.txt\n```"])
+@pytest.mark.parametrize("is_there_at_init", [False, True])
+def test_a_path_with_letters_in_another_encoding_holds_back_its_demo(course, encoding, request_text, is_there_at_init):
+    course.page("README", f"# Waves\n\n{marker(1)}")
+    course.notebook("01-first", markdown("# First"))
+    if not is_there_at_init:
+        init(course)
+    course.notebook("02-część", markdown("# zebraexam"))
+    course.write("część.txt", marker(2))
+    save(course, "week2.md", f"# Week 2\n\n{request_text}\n", encoding)
+    if is_there_at_init:
+        init(course)
+    course.build("-W")
     assert not files_with(course.root, "zebraexam")
 
 
