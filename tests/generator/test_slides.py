@@ -127,6 +127,17 @@ def test_keys_present_the_sample_lecture_and_return_to_its_page(page):
     assert page.url.endswith("lecture.html")
 
 
+def test_slider_of_the_slide_before_does_not_take_a_key_that_comes_before_the_next_frame(page):
+    page.goto("lecture.html#slide=5")
+    counter(page).wait_for()
+    page.get_by_role("slider").focus()
+    press_all = (
+        "keys => keys.forEach(key => document.activeElement.dispatchEvent(new KeyboardEvent('keydown', {key, bubbles: true})))"
+    )
+    page.evaluate(press_all, ["PageUp", "ArrowLeft"])
+    expect(counter(page)).to_have_text("3 / 5")
+
+
 def test_slider_keeps_the_arrows_but_not_the_clickers_keys(page):
     page.goto("lecture.html#slide=5")
     counter(page).wait_for()

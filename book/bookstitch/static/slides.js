@@ -97,6 +97,8 @@ addEventListener("DOMContentLoaded", async () => {
       if (!lastStep) deck.append(controls);
       counter.textContent = `${position + 1} / ${steps.length}`;
       layOut();
+      // Until the next frame, a hidden control would keep the focus, and take the next key.
+      if (document.activeElement.closest(".bookstitch-off-slide")) document.activeElement.blur();
       deck.scrollTop = 0;
       if (isAtFragment()) step.blocks.find(hasContent)?.scrollIntoView();
     } else {
