@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import bookstitch
+from bookstitch import git
 from bookstitch.config.settings import Settings
 from bookstitch.execution import scheduler
 from bookstitch.notebooks.discovery import Key, discover
@@ -66,6 +67,11 @@ class Lessons(Course):
 
     def read(self, name: str) -> str:
         return (self.root / name).read_text("utf8")
+
+    def commit(self, *names: str) -> None:
+        git.run(self.root, "init")
+        git.run(self.root, "add", *names)
+        git.run(self.root, "-c", "user.name=Author", "-c", "user.email=author@example.org", "commit", "-m", "Add files")
 
     def names(self, paths: Any) -> set[str]:
         return set(map(self.settings.name, paths))

@@ -1,8 +1,8 @@
-"""A notebook that keeps a database runs once, and no old file is put back among the database's newer ones."""
+"""A notebook that keeps a database runs once and starts afresh, and the author's own database comes back whole."""
 
 from __future__ import annotations
 
-import re
+import shutil
 import sqlite3
 import subprocess
 import sys
@@ -10,7 +10,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from bookmaker import MANUAL, code
+from bookmaker import code
 from bookstitch.execution import cache_keys
 from bookstitch.notebooks.results import with_outputs
 from bookstitch.publishing.archive import Archive
@@ -50,9 +50,6 @@ PROGRAMS = {
     "shelve": SHELF,
     "shelve with ndbm": WITH_NDBM + SHELF,
 }
-READ_ONLY = """from rocksdict import AccessType, Options, Rdict
-print(len(list(Rdict("orders.db", Options(raw_mode=True), access_type=AccessType.read_only()).keys())))
-"""
 AS_ON_WINDOWS = "import os\nos.utime('orders.db/' + 'LOCK')"  # there, RocksDB makes this file anew at each opening
 DELETE = "import shutil\nshutil.rmtree('orders.db', ignore_errors=True)"
 
@@ -86,40 +83,47 @@ def zipped_folders(course: Lessons) -> set[str]:
 
 
 def in_demos(program: str) -> str:
-    return program.replace("orders.db", "demos/orders.db")
+    return program.replace("orders.db", "demos/orders.db").replace("'orders'", "'demos/orders'")
 
 
 @pytest.mark.parametrize("kind", ["demo", "chapter"])
-def test_lone_notebook_with_a_database_runs_once(course: Lessons, program: str, kind: str) -> None:
+def test_lone_notebook_with_a_database_runs_once_and_starts_afresh(course: Lessons, program: str, kind: str) -> None:
     write_notebook = course.notebook if kind == "demo" else course.chapter
     write_notebook("01-shop", code(program))
     course.execute()
+    assert course.execute() == []
+    shutil.rmtree(course.root / "_build")
+    course.execute()
     assert printed_by_all(course) == ["0"]
     assert course.execute() == []
+    assert run_as_author(course.root / ".bookstitch-originals/leftovers/1" / ("demos" if kind == "demo" else ""), program) == "1"
 
 
-@pytest.mark.parametrize("program", ["rocksdb", "leveldb"], indirect=True)
-def test_chapter_that_opens_a_demos_store_reruns_neither(course: Lessons, program: str) -> None:
+@pytest.mark.parametrize("program", ["rocksdb", "sqlite"], indirect=True)
+def test_chapter_that_adds_to_a_demos_database_finds_only_the_demos_data(course: Lessons, program: str) -> None:
     course.notebook("01-shop", code(program))
     course.chapter("look", code(in_demos(program)))
     course.execute()
     assert course.execute() == []
     course.chapter("look", code(in_demos(program)), code("edited = True"))
-    assert course.execute(only=["look.ipynb"]) == ["look.ipynb"]
+    assert course.execute(only=["look.ipynb"]) == [1, "look.ipynb"]
     assert course.execute() == []
-    assert printed_by_all(course) == ["0", "2"]
+    assert printed_by_all(course) == ["0", "1"]
 
 
-def test_demo_and_chapter_that_continue_the_authors_store_settle(course: Lessons) -> None:
-    course.notebook("01-shop", code(DURABLE))
-    course.chapter("look", code(in_demos(DURABLE)))
-    run_as_author(course.root / "demos", DURABLE)
+def test_demos_and_chapters_each_find_the_authors_database_as_she_left_it(course: Lessons, program: str) -> None:
+    for name in ("01-first", "02-second"):
+        course.notebook(name, code(program))
+    for name in ("a", "b"):
+        course.chapter(name, code(in_demos(program)))
+    run_as_author(course.root / "demos", program)
     course.execute()
+    assert printed_by_all(course) == ["1", "1", "1", "2"]
     assert course.execute() == []
-    course.chapter("look", code(in_demos(DURABLE)), code("edited = True"))
-    assert course.execute() == ["look.ipynb"]
-    assert course.execute() == [1, "look.ipynb"]  # the demo may be there to show what the chapter has stored
-    assert course.execute() == []
+    course.chapter("b", code(in_demos(program)), code("edited = True"))
+    assert course.execute() == ["a.ipynb", "b.ipynb"]
+    assert course.printed("b") == "2"
+    assert run_as_author(course.root / "demos", program) == "1"
 
 
 def test_owner_of_a_store_still_sees_a_chapters_new_file_beside_it(course: Lessons) -> None:
@@ -142,21 +146,11 @@ def test_chapter_that_only_reads_a_shelf_follows_the_authors_edit_during_its_run
     assert course.printed("look") == "2"
 
 
-def test_demo_that_only_reads_a_store_catches_up_with_a_chapter(course: Lessons) -> None:
-    course.notebook("01-look", code(READ_ONLY))
-    course.chapter("shop", code(in_demos(DURABLE)))
-    run_as_author(course.root / "demos", DURABLE)
-    course.execute()
-    assert course.execute() == [1]
-    assert course.execute() == []
-    assert printed_by_all(course)[0] == run_as_author(course.root / "demos", READ_ONLY)
-
-
-def test_demos_that_share_a_database_run_once_and_in_order(course: Lessons, program: str) -> None:
+def test_second_demo_does_not_continue_the_firsts_database(course: Lessons, program: str) -> None:
     course.notebook("01-first", code("import time\ntime.sleep(1)"), code(program))
     course.notebook("02-second", code(program))
     course.execute()
-    assert printed_by_all(course) == ["0", "1"]
+    assert printed_by_all(course) == ["0", "0"]
     assert course.execute() == []
 
 
@@ -168,16 +162,24 @@ def test_chapters_that_share_a_database_run_once_and_in_order(course: Lessons, p
     assert course.execute() == []
 
 
-def test_demo_with_a_store_runs_once_and_follows_the_authors_change(course: Lessons, capsys: pytest.CaptureFixture[str]) -> None:
-    course.notebook("01-shop", code(DURABLE))
+def test_store_that_the_author_has_continued_is_hers_and_comes_back_whole(course: Lessons) -> None:
+    course.notebook("01-shop", code(DURABLE.replace('"orders.db"', '"ord" + "ers.db"')))
     course.execute()
-    assert printed_by_all(course) == ["0"]
-    assert capsys.readouterr().err.splitlines() == ["[1/1] demos/01-shop.ipynb: it has no result yet"]
-    assert course.execute() == []
     run_as_author(course.root / "demos", DURABLE)
-    course.execute()
+    assert course.execute() == []
+    course.execute(force=True)
     assert printed_by_all(course) == ["2"]
-    assert "demos/01-shop.ipynb: continued the store demos/orders.db" in capsys.readouterr().err
+    assert run_as_author(course.root / "demos", DURABLE) == "2"
+    assert run_as_author(course.root / ".bookstitch-originals/displaced/1/demos", DURABLE) == "3"
+
+
+def test_files_beside_a_store_in_its_folder_stay(course: Lessons) -> None:
+    course.write("orders.db/notes.txt", "by hand")
+    course.chapter("shop", code(DURABLE))
+    course.execute()
+    course.execute(force=True)
+    assert course.printed("shop") == "0"
+    assert course.read("orders.db/notes.txt") == "by hand"
 
 
 def test_demo_with_a_command_does_not_take_another_demos_store_for_its_own(course: Lessons) -> None:
@@ -237,34 +239,16 @@ def test_zip_keeps_the_authors_store_although_a_run_makes_one_of_its_first_files
     assert zipped_folders(course) == {"demos/orders.db"}
 
 
-def test_authors_store_keeps_a_chapters_change_and_is_neither_copied_nor_offered(course: Lessons) -> None:
-    course.chapter("shop", code(DURABLE))
-    run_as_author(course.root, DURABLE)
-    course.execute()
-    assert course.printed("shop") == "1"
-    assert not (course.root / ".bookstitch-originals").exists()
-    assert record.files_written(course.settings, course.result("shop")) == set((course.root / "orders.db").iterdir())
-    assert run_as_author(course.root, DURABLE) == "2"
-
-
-def test_store_that_a_chapter_replaces_stays_whole_and_so_does_its_original(
-    course: Lessons, capsys: pytest.CaptureFixture[str]
-) -> None:
-    course.chapter("shop", code(DELETE), code(DURABLE))
+@pytest.mark.parametrize("cells", [[DURABLE], [DELETE, DURABLE], [DURABLE, DELETE]], ids=["adds", "replaces", "deletes"])
+def test_authors_store_comes_back_whole(course: Lessons, cells: list[str]) -> None:
+    course.chapter("shop", *map(code, cells))
     for _ in range(2):
         run_as_author(course.root, DURABLE)
+    original = {path: path.read_bytes() for path in (course.root / "orders.db").iterdir()}
     course.execute()
-    assert course.printed("shop") == "0"
-    assert "continued the store" not in capsys.readouterr().err
-    assert run_as_author(course.root, DURABLE) == "1"
-    assert run_as_author(course.root / ".bookstitch-originals/1", DURABLE) == "2"
-
-
-def test_no_part_of_a_store_comes_back_after_a_chapter_has_cleaned_up(course: Lessons) -> None:
-    course.chapter("shop", code(DURABLE), code(DELETE))
-    run_as_author(course.root, DURABLE)
-    course.execute()
-    assert not (course.root / "orders.db").exists()
+    assert {path: path.read_bytes() for path in (course.root / "orders.db").iterdir()} == original
+    assert record.files_written(course.settings, course.result("shop")) == set()
+    assert course.execute() == []
 
 
 def test_rows_in_the_log_of_the_authors_database_are_not_lost(course: Lessons) -> None:
@@ -272,10 +256,10 @@ def test_rows_in_the_log_of_the_authors_database_are_not_lost(course: Lessons) -
     course.chapter("shop", code(SQLITE), code("database.close()"))
     run_as_author(course.root, f"{SQLITE_WITH_LOG}import os\nos._exit(0)")
     course.execute()
-    assert run_as_author(course.root, SQLITE) == "2"
+    assert run_as_author(course.root, SQLITE) == "1"
 
 
-def test_database_is_not_put_back_under_a_later_chapters_log(course: Lessons) -> None:
+def test_database_is_put_back_without_a_later_chapters_log(course: Lessons) -> None:
     course.options = {"on_error": "saved"}
     course.chapter("a", code(SQLITE), code("database.execute('create table parcels (id)')\ndatabase.close()"))
     course.chapter("b", code(SQLITE), code("import os\nos._exit(1)"))
@@ -283,17 +267,7 @@ def test_database_is_not_put_back_under_a_later_chapters_log(course: Lessons) ->
     course.execute()
     with closing(sqlite3.connect(course.root / "orders.db")) as database:
         assert database.execute("pragma integrity_check").fetchall() == [("ok",)]
-        assert database.execute("select count(*) from parcels").fetchall() == [(0,)]
-
-
-def test_notebook_that_follows_the_manual_starts_afresh_at_each_run(course: Lessons, capsys: pytest.CaptureFixture[str]) -> None:
-    [opening] = re.findall(r"`(durable\.open\(tempfile.*?)`", MANUAL)
-    course.chapter("shop", code("import tempfile"), code(DURABLE.replace('durable.open("orders.db")', opening)))
-    course.execute()
-    course.execute(force=True)
-    assert course.printed("shop") == "0"
-    assert "continued the store" not in capsys.readouterr().err
-    assert course.execute() == []
+        assert database.execute("select name from sqlite_master").fetchall() == [("orders",)]
 
 
 def test_notebook_that_begins_by_emptying_its_database_and_log_starts_afresh_at_each_run(course: Lessons) -> None:

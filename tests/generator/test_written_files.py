@@ -14,10 +14,11 @@ from typing import Any
 import psutil
 import pytest
 from bookmaker import code, printed, ran
-from bookstitch.caching import file_tracer
+from bookstitch import git
 from bookstitch.execution import scheduler
 from bookstitch.privacy.solution_files import answer_files
-from bookstitch.writes import originals, record
+from bookstitch.problems import BookError
+from bookstitch.writes import precautions, record, restore
 from lessons import PAUSE, Lessons
 
 pytestmark = pytest.mark.slow
@@ -106,8 +107,7 @@ def test_kernel_of_another_language_is_guarded_without_a_tracer(course: Lessons,
     assert course.execute() == []
 
 
-def test_database_is_put_back_and_a_leftover_is_named(course: Lessons) -> None:
-    course.options = {"on_error": "saved"}
+def test_database_is_put_back_and_a_new_one_starts_afresh(course: Lessons) -> None:
     source = "import sqlite3\nfor name in ('own', 'new'): sqlite3.connect(name + '.db').execute('create table days (mm)')"
     course.chapter("sql", code(source))
     with closing(sqlite3.connect(course.root / "own.db")) as connection:
@@ -116,33 +116,126 @@ def test_database_is_put_back_and_a_leftover_is_named(course: Lessons) -> None:
     course.execute()
     course.execute(force=True)
     assert (course.root / "own.db").read_bytes() == original
-    assert "an earlier run left new.db;" in course.result("sql").fallback_cause
+    assert (course.root / ".bookstitch-originals/leftovers/1/new.db").exists()
 
 
 @needs_posix
 def test_each_file_that_is_not_put_back_is_named(course: Lessons, capsys: Capture) -> None:
-    for name in ("computed.txt", "large.bin", ".state/log.txt"):
+    for name in ("computed.txt", "committed.txt", ".state/log.txt"):
         course.write(name, "by hand")
-    os.truncate(course.root / "large.bin", file_tracer.BACKUP_BYTES_MAX + 1)
-    source = "for name in ('large.bin', '.state/log.txt'): open(name, 'w').close()\n!echo 1 > $(echo comp)uted.txt"
+    course.commit("committed.txt")
+    source = "open('.state/log.txt', 'w').close()\n!echo 1 > $(echo comp)uted.txt; rm $(echo comm)itted.txt"
     temporary_work = "import shutil\n!mkdir work && echo 1 > work/a\nshutil.rmtree('work')"
     course.chapter("lab", code(source), code(temporary_work))
     course.execute()
     assert sorted(capsys.readouterr().err.splitlines()[1:]) == [
         "bookstitch: .state/log.txt changed while the notebooks ran; its original is .bookstitch-originals/1/.state/log.txt",
+        "bookstitch: committed.txt was removed while the notebooks ran; git has its original",
         "bookstitch: computed.txt changed while the notebooks ran; its original is .bookstitch-originals/1/computed.txt",
-        "bookstitch: large.bin changed while the notebooks ran; there is no copy of it",
     ]
     assert course.kept_versions("computed.txt") == {"by hand"}
 
 
+@pytest.fixture
+def no_allowance(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Every file is too large to be copied on a mere suspicion."""
+    for name in ("SUSPECT_BYTES_MAX", "SPARE_BYTES_MAX", "FEW_BYTES_MAX"):
+        monkeypatch.setattr(precautions, name, 0)
+
+
+@needs_posix
+@pytest.mark.usefixtures("no_allowance")
+def test_file_that_a_command_names_comes_back_whatever_its_size(course: Lessons) -> None:
+    commands = {
+        "a.csv": "name = 'a' + '.csv'\n!echo 1 > {name}",
+        "loop/b.csv": '%%bash\ncd loop\nfor f in *; do\n  : > "$f"\ndone',
+        "my c.csv": "import subprocess\nsubprocess.run(['sed', '-i.old', 's/hand/foot/', 'my ' + 'c.csv']);",
+        "d.csv": "!sh tidy.sh",
+        "../e.csv": "import os\nos.system('rm ../' + 'e.c' + 'sv');",
+        "f.csv": "import polars\npolars.DataFrame([1]).write_csv('f.csv')",
+    }
+    course.write("tidy.sh", "echo > d.csv")
+    for name in commands:
+        course.write(name, "by hand")
+    course.chapter("lab", *map(code, commands.values()))
+    course.execute()
+    assert {name for name in commands if not (course.root / name).exists() or course.read(name) != "by hand"} == {"../e.csv"}
+    assert course.kept_versions("e.csv") == {"by hand"}
+
+
+@needs_posix
+@pytest.mark.usefixtures("no_allowance")
+def test_unnamed_file_beyond_the_allowance_outlasts_its_removal_and_its_loss_stops_the_build(course: Lessons) -> None:
+    for name in ("removed.raw", "emptied.dat"):
+        course.write(name, "by hand")
+    course.chapter("lab", code("!rm $(echo rem)oved.$(echo raw); echo > $(echo emp)tied.$(echo dat)"))
+    with pytest.raises(BookError, match=r"^emptied.dat: was changed in place"):
+        course.execute()
+    assert course.kept_versions("removed.raw") == {"by hand"}
+
+
+@needs_posix
+@pytest.mark.parametrize("source", ["open('fl' + 'ow.csv', 'w')", "name = 'flow'\n!echo > {name}.csv", "!echo > flow.csv"])
+def test_write_is_refused_if_its_file_cannot_be_copied(course: Lessons, source: str) -> None:
+    course.write("flow.csv", "by hand")
+    size = shutil.disk_usage(course.root).total
+    os.truncate(course.root / "flow.csv", size)  # a sparse file takes no room, but its copy would
+    course.chapter("lab", code(source))
+    with pytest.raises(BookError, match=r"flow.csv may change, and the build cannot copy it \(No space left on device\); make"):
+        course.execute()
+    assert (course.root / "flow.csv").stat().st_size == size
+
+
+@needs_posix
+@pytest.mark.parametrize("source", ["!git clean -fdx", "import shutil\nshutil.rmtree('../course')"])
+def test_deleting_the_copies_with_the_files_is_refused(course: Lessons, source: str) -> None:
+    course.write("flow.csv", "by hand")
+    course.chapter("lab", code(source))
+    course.commit("lab.ipynb")
+    with pytest.raises(BookError, match="with the build's copies of them"):
+        course.execute()
+    assert course.read("flow.csv") == "by hand"
+
+
 def test_demo_keeps_its_change_and_the_original_is_copied_once(course: Lessons) -> None:
     course.write("demos/notes.txt", "by hand\n")
-    course.notebook("01-log", code("%%writefile -a notes.txt\nmore"))
+    course.notebook("01-log", code("%%writefile notes.txt\nnew"))
     course.execute()
     course.execute(force=True)
-    assert course.read("demos/notes.txt").count("more") == 2
+    assert course.read("demos/notes.txt") == "new\n"
     assert course.kept_versions("notes.txt") == {"by hand\n"}
+
+
+@needs_posix
+def test_redrawn_figure_stays_and_an_edited_one_comes_back(course: Lessons) -> None:
+    sources = {
+        "drawn.svg": "with open('drawn.svg', 'w') as file: file.write('new')",
+        "piped.svg": "!printf new > piped.svg",
+        "edited.svg": "text = open('edited.svg').read()\nwith open('edited.svg', 'w') as file: file.write(text + '!')",
+        "index.html": "%%writefile index.html\nnew",
+    }
+    for name in sources:
+        course.write(name, "old")
+    course.commit("drawn.svg")
+    course.chapter("lab", *map(code, sources.values()))
+    course.execute()
+    assert list(map(course.read, sources)) == ["new", "new", "old", "old"]
+    assert course.kept_versions("piped.svg") == {"old"}
+    assert course.execute() == []
+    git.run(course.root, "checkout", "drawn.svg")
+    course.execute()
+    assert course.read("drawn.svg") == "new"
+
+
+@needs_posix
+def test_edit_stays_while_a_lesson_writes_other_files_and_starts_python(course: Lessons) -> None:
+    course.write("flow.csv", "old")
+    course.write("wait.py", PAUSE)
+    report = "open('flow.csv').read()\nwith open('report.txt', 'w') as file: file.write('1')"
+    course.chapter("lab", code("!sort flow.csv"), code(f"import sys\n{report}\n!{{sys.executable}} wait.py"))
+    with course.paused_execution():
+        course.write("flow.csv", "edited")
+    assert course.read("flow.csv") == "edited"
 
 
 def test_edits_during_a_run_are_never_lost(course: Lessons, capsys: Capture) -> None:
@@ -189,13 +282,13 @@ def test_sigterm_kills_the_kernel_and_puts_the_originals_back(course: Lessons) -
     course.chapter("lab", code(source + PAUSE))
     with course.paused_process() as (process, kernel_id):
         course.write("named.csv", "edited")
-        assert course.names(originals.in_flux(course.settings)) == {"data.csv", "gone.csv"}
+        assert course.names(restore.in_flux(course.settings)) == {"data.csv", "gone.csv"}
         process.terminate()
         assert process.wait() == 3
         assert not psutil.pid_exists(kernel_id)
     assert course.read("data.csv") == "by hand"
     assert course.read("gone.csv") == "by hand"
-    assert originals.in_flux(course.settings) == set()
+    assert restore.in_flux(course.settings) == set()
 
 
 def test_originals_survive_a_killed_build_and_the_loss_of_its_folder(course: Lessons) -> None:

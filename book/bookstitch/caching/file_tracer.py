@@ -2,15 +2,17 @@
 
 The first use of each kind adds a line to a log, which `traces` reads: a Python tuple of the kind, the path, the file's `Version`
 at that moment, and the time at which the file got that version. Python's audit events report the uses, so files that a C library
-or a command opens by itself are not seen. The log says when a program has loaded such a library, or has started a command.
+or a command opens by itself are not seen. The log says when a program has loaded such a library, or has started a command, and
+which files that command names (`shell_commands`). If a file cannot be copied, the write or the command is refused.
 
-This module is loaded into the author's programs, on any Python from 3.8 on. It imports only what every Python has imported at its
-start, so that it neither slows them down nor hides their own modules.
+This module is loaded into the author's programs, on any Python from 3.8 on. At first it imports only what every Python has imported
+at its start, so that it neither slows them down nor hides their own modules.
 """
 
 from __future__ import annotations
 
 import _thread
+import errno
 import os
 import stat
 import sys
@@ -26,9 +28,10 @@ if TYPE_CHECKING:
 VARIABLE = "BOOKSTITCH_TRACE"
 """The environment variable that names the log."""
 BACKUP_VARIABLE = "BOOKSTITCH_BACKUP"
-"""The variable that asks for copies. Its lines are their folder, the book's folder, the run's start, and the folders to skip."""
+"""The variable that asks for copies. Its lines are their folder, the book's folder, the run's start, and the paths to skip."""
 BACKUP_INDEX = "index"  # in the folder of copies, with a line for each
-BACKUP_BYTES_MAX = 100_000_000
+LINK_PREFIX = "link-"  # of the name of a copy that is only a hard link
+ARGUMENT_BYTES_MAX = 500_000_000  # of the copies for one command, of the files that it may only read
 UNSEARCHED_CODE_MAX = 2000  # a program that calls `eval` in a loop must not fill the memory
 
 # The kinds of lines.
@@ -36,8 +39,12 @@ READ = "read"
 LIST = "list"
 REPLACE = "replace"  # a write that keeps nothing of the file
 MODIFY = "modify"  # any other write, or a deletion
+ADD = "add"  # the file is opened for appending, or as a database
+ARGUMENT = "argument"  # a command that may write was given the file, or the engine of a database may change it
+OUTPUT = "output"  # a command was told to write the file anew
 GROUP = "group"  # from the line's time on, native code may read any file of one of the `file_groups`
 COMMAND = "command"  # another program was started
+WRITING_COMMAND = "writing command"  # that program may write; each start has a line
 KERNEL = "kernel"  # the process is a kernel
 PACKAGES = "packages"  # the path is a folder of the kernel's packages
 
@@ -45,7 +52,17 @@ LISTING_EVENTS = {"os.listdir", "os.scandir"}
 FILE_EVENTS = {"open", "os.rename", "os.remove", "os.truncate", "shutil.rmtree", "sqlite3.connect", "_winapi.CopyFile2"}
 COMMAND_EVENTS = {"subprocess.Popen", "os.system", "os.posix_spawn", "os.spawn", "os.exec", "os.forkpty"}
 WATCHED_EVENTS = {"exec", *LISTING_EVENTS, *FILE_EVENTS, *COMMAND_EVENTS}
+SHELL_MAGICS = {"bash", "sh", "script"}
 IMPORTERS = ("importlib", "_frozen_importlib", "pkg_resources")  # these modules list every folder on `sys.path`
+
+# The files of `stores`.
+FOLDER_SIGNS = ("LOCK", "CURRENT")
+LOG_SUFFIXES = ("-wal", "-journal", ".wal")
+SHELF_SUFFIXES = (".dat", ".dir", ".bak")
+ENGINE_FILE = (
+    r"\d{6,7}\.(log|sst|ldb|blob|dbtmp)|(MANIFEST|OPTIONS)-\d+|LOG(\.old[.\d]*)?|HOST(\.new)?|CURRENT|IDENTITY|LOCK|SYNCED"
+    r"|NOTEBOOK-CODE|rocksdict-config\.json"
+)
 
 DATA_FILES = "(data files)"
 PICTURES = "(pictures)"
@@ -59,6 +76,10 @@ DATA_READERS = {
 """The packages that open data files in native code."""
 PICTURE_READERS = {"cv2", "rasterio", "osgeo", "torchvision", "tensorflow", "av", "pymupdf", "pyvips", "SimpleITK", "itk", "pygame"}
 """The packages that open pictures that way too."""
+
+
+class NoCopyError(OSError):
+    """Stops a write, because the build could not give the file back."""
 
 
 def watch(log_path: str) -> None:
@@ -94,18 +115,24 @@ class Tracer:
         try:
             if event == "exec":  # the event of running a cell or a module's body; the module is already in `sys.modules`
                 self.note_libraries(arguments[0])
+                if is_shell_cell(arguments[0]):  # the shell gets its script through a pipe
+                    self.note_command([text for text in arguments[0].co_consts if isinstance(text, str)][-1])
+            elif event == "subprocess.Popen":
+                self.note_command(arguments[1], arguments[2])
             elif event in COMMAND_EVENTS:
-                self.note_fact(COMMAND)
+                self.note_command(command_of(event, arguments))
             elif event == "sqlite3.connect":
                 if module_of(caller) != "IPython.core.history":
                     self.note_database(os.fsdecode(arguments[0]))
             elif event in FILE_EVENTS:
-                for kind, path in file_uses(event, arguments):
+                if event == "shutil.rmtree":
+                    self.refuse_to_delete_copies(os.fsdecode(arguments[0]))
+                for kind, path in file_uses(event, arguments) + shelf_uses(event, arguments, caller):
                     self.note_use(kind, path)
-                if may_precede_write_to_shelf(arguments[0], caller):
-                    self.note_use(MODIFY, arguments[0])
             elif not module_of(caller).startswith(IMPORTERS):
                 self.note_use(LIST, arguments[0] or os.curdir)
+        except NoCopyError:
+            raise
         except Exception:  # for example, not a usable path; an error here would fail the author's program
             pass
         finally:
@@ -146,6 +173,7 @@ class Tracer:
             self.note_fact(GROUP, DATA_FILES)
 
     def note_database(self, database: str) -> None:
+        is_read_only = database.startswith("file:") and ("mode=ro" in database or "immutable=1" in database)
         if database.startswith("file:"):
             from urllib.parse import unquote, urlsplit
 
@@ -153,8 +181,35 @@ class Tracer:
         if not os.getcwd().startswith(self.work_folder):  # a terminal session runs there, in a copy of a watched folder
             self.note_fact(GROUP, DATA_FILES)  # SQL can attach further databases
         if database not in ("", ":memory:"):
-            self.note_use(READ, database)
-            self.note_use(MODIFY, database)
+            for kind in (READ,) if is_read_only else (READ, MODIFY, ADD):
+                self.note_use(kind, database)
+
+    def note_command(self, command: Any, folder: Any = None) -> None:
+        self.note_fact(COMMAND)
+        if not self.backup_request:
+            return
+        shell = load_shell_commands()
+        uses = shell.files_of(shell.script_of(command), os.path.abspath(os.fsdecode(folder or os.curdir)))
+        uses = [(action, path) for action, path in uses if path != os.devnull]
+        if uses:
+            append_to_log(self.log_path, (WRITING_COMMAND, "", None, time.time_ns()))
+        bytes_left = ARGUMENT_BYTES_MAX
+        for action, top in uses:
+            if action == shell.SWEEPS:
+                self.refuse_to_delete_copies(top)
+            for path in visible_files_below(top) if action in (shell.SWEEPS, shell.DESTROYS) else [top]:
+                version = version_of(path)
+                if version and action == shell.MAY_CHANGE:
+                    if version[0] > bytes_left:
+                        continue
+                    bytes_left -= version[0]
+                if version or action in (shell.ADDS, shell.OUTPUTS):
+                    self.note_use({shell.ADDS: ADD, shell.OUTPUTS: OUTPUT}.get(action, ARGUMENT), path)
+
+    def refuse_to_delete_copies(self, folder: str) -> None:
+        if self.backup_request.startswith(os.path.join(os.path.abspath(folder), "")):
+            problem = f"this would delete the files in {folder} with the build's copies of them; work in a temporary folder"
+            raise NoCopyError(errno.EPERM, problem)
 
     def note_fact(self, kind: str, name: str = "") -> None:
         if (kind, name) not in self.logged_uses:
@@ -170,22 +225,26 @@ class Tracer:
             if kind != READ or not file_name.endswith(".pyc"):
                 return
             path = os.path.join(os.path.dirname(folder), file_name.partition(".")[0] + ".py")  # an import may never open it
-        if (kind, path) in self.logged_uses:
+        if (kind, path) in self.logged_uses and kind not in (ARGUMENT, OUTPUT):
             return
         version = version_of(path)
         changed_ns = os.stat(path).st_ctime_ns if version else 0
         if sys.platform == "win32" and version:  # there, that is the time of the file's creation
             changed_ns = max(changed_ns, version[1])
         append_to_log(self.log_path, (kind, path, version, changed_ns))
-        is_first_write = kind in (REPLACE, MODIFY) and self.logged_uses.isdisjoint([(REPLACE, path), (MODIFY, path)])
-        if is_first_write and version and self.backup_request:
-            self.back_up_if_asked(path, changed_ns)
+        is_first_write = kind not in (READ, LIST) and self.logged_uses.isdisjoint([(REPLACE, path), (MODIFY, path)])
+        if is_first_write and self.backup_request:
+            if version:
+                self.back_up_if_asked(path, changed_ns)
+            for part in files_of_database(path) if kind != ARGUMENT else ():
+                if (ARGUMENT, part) not in self.logged_uses and version_of(part):
+                    self.note_use(ARGUMENT, part)
         self.logged_uses.add((kind, path))  # only now, so that no other thread writes before there is a copy
 
     def back_up_if_asked(self, path: str, changed_ns: int) -> None:
-        backup_folder, book_folder, began_ns, *skipped_folders = self.backup_request.split("\n")
+        backup_folder, book_folder, began_ns, *skipped_paths = self.backup_request.split("\n")
         is_temporary = changed_ns >= int(began_ns) and not path.startswith(book_folder)
-        if not is_temporary and not path.startswith(tuple(skipped_folders)):
+        if not is_temporary and not os.path.join(path, "").startswith(tuple(skipped_paths)):
             back_up(path, backup_folder, is_at_risk=True)
 
 
@@ -197,6 +256,34 @@ def note_packages(log_path: str) -> None:
 
 def module_of(frame: FrameType | None) -> str:
     return str(frame.f_globals.get("__name__")) if frame else ""
+
+
+def load_shell_commands() -> Any:
+    """Load that module by its path, since this Python may be unable to import bookstitch."""
+    from importlib.machinery import SourceFileLoader
+
+    module = type(sys)("shell_commands")
+    path = os.path.join(os.path.dirname(load_shell_commands.__code__.co_filename), "shell_commands.py")
+    SourceFileLoader(module.__name__, path).exec_module(module)
+    return module
+
+
+def is_shell_cell(code: CodeType) -> bool:
+    return code.co_names == ("get_ipython", "run_cell_magic") and code.co_consts[0] in SHELL_MAGICS
+
+
+def command_of(event: str, arguments: tuple[Any, ...]) -> Any:
+    """Return the text or the words of a command. A fork has none, since its `os.exec` follows."""
+    position = {"os.system": 0, "os.exec": 1, "os.posix_spawn": 1, "os.spawn": 2}.get(event)
+    return "" if position is None else arguments[position]
+
+
+def shelf_uses(event: str, arguments: tuple[Any, ...], caller: FrameType | None) -> list[tuple[str, str]]:
+    """A shelf is a database of up to three files, whichever way its engine writes them."""
+    if may_precede_write_to_shelf(arguments[0], caller):
+        return [(MODIFY, arguments[0]), (ADD, arguments[0])]
+    is_in_python = module_of(caller) == "dbm.dumb"
+    return [(ADD, path) for kind, path in file_uses(event, arguments) if kind != READ] if is_in_python else []
 
 
 def may_precede_write_to_shelf(path: Any, caller: FrameType | None) -> bool:
@@ -222,6 +309,8 @@ def file_uses(event: str, arguments: tuple[Any, ...]) -> list[tuple[str, str]]:
             uses.append((READ, path))
         if open_flags & (os.O_WRONLY | os.O_RDWR):
             uses.append((REPLACE if open_flags & os.O_TRUNC else MODIFY, path))
+        if open_flags & os.O_APPEND:
+            uses.append((ADD, path))
     elif event == "_winapi.CopyFile2":
         uses += [(READ, path), (REPLACE, arguments[1])]
     elif event == "os.rename":
@@ -241,6 +330,33 @@ def files_below(path: str) -> list[str]:
     return [os.path.join(folder, name) for folder, _, names in os.walk(path) for name in names]
 
 
+def visible_files_below(top: str) -> list[str]:
+    """Leave out hidden folders, such as the `.git` of a clone that a lesson deletes and makes again."""
+    return [path for path in files_below(top) if f"{os.sep}." not in os.path.dirname(path)[len(top) :]]
+
+
+def is_engine_file(path: str | os.PathLike[str]) -> bool:
+    """Whether a store's folder would have a file of this name. The author may keep other files there."""
+    import re
+
+    return bool(re.fullmatch(ENGINE_FILE, os.path.basename(path)))
+
+
+def files_of_database(path: str) -> list[str]:
+    """Return the files that an engine may change together with this one."""
+    folder = os.path.dirname(path)
+    if all(version_of(os.path.join(folder, name)) for name in FOLDER_SIGNS) and is_engine_file(path):
+        return [os.path.join(folder, name) for name in os.listdir(folder) if is_engine_file(name)]
+    return files_of_shelf(path) or [path + suffix for suffix in LOG_SUFFIXES]
+
+
+def files_of_shelf(path: str | os.PathLike[str]) -> list[str]:
+    """Return the files of the shelf that has this one, if its engine is `dbm.dumb`. The first has the data."""
+    stem, suffix = os.path.splitext(path)
+    is_shelf = suffix in SHELF_SUFFIXES and version_of(f"{stem}.dat") and version_of(f"{stem}.dir")
+    return [stem + suffix for suffix in SHELF_SUFFIXES] if is_shelf else []
+
+
 def version_of(path: str | os.PathLike[str]) -> Version:
     try:
         file_stat = os.stat(path)
@@ -249,25 +365,38 @@ def version_of(path: str | os.PathLike[str]) -> Version:
     return (file_stat.st_size, file_stat.st_mtime_ns) if stat.S_ISREG(file_stat.st_mode) else None
 
 
-def back_up(path: str, backup_folder: str, *, is_at_risk: bool) -> None:
-    """Copy a file, unless it is too large or cannot be copied. `backups.Backup` describes its line in the index."""
+def back_up(path: str, backup_folder: str, *, is_at_risk: bool, links: bool = False) -> None:
+    """Copy a file, or make a hard link to it. Raises `NoCopyError`. `backups.Backup` describes its line in the index."""
     version = version_of(path)
-    if version is None or version[0] > BACKUP_BYTES_MAX:
+    if version is None:
         return
-    copy_name = os.urandom(8).hex()
+    import hashlib
+    import shutil
+
+    copy_name = (LINK_PREFIX if links else "") + hashlib.sha256(f"{path!a}{version}".encode()).hexdigest()[:24]
+    copy = os.path.join(backup_folder, copy_name)
     try:
         if not os.path.isdir(backup_folder):
             os.makedirs(backup_folder, mode=0o700, exist_ok=True)
             with open(os.path.join(backup_folder, ".gitignore"), "wb") as rules:
                 rules.write(b"*\n")
-        with open(path, "rb") as file, open(os.path.join(backup_folder, copy_name), "wb") as copy:
-            while block := file.read(1 << 20):
-                copy.write(block)
+        if os.path.exists(copy):
+            pass  # each `!command` has a process and a tracer of its own
+        elif links:
+            os.link(os.path.realpath(path), copy)
+        elif version[0] > shutil.disk_usage(backup_folder).free:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        else:
+            os.replace(shutil.copyfile(path, f"{copy}-{os.urandom(4).hex()}"), copy)
         if version_of(path) == version:
             mode = stat.S_IMODE(os.stat(path).st_mode)
             append_to_log(os.path.join(backup_folder, BACKUP_INDEX), (path, version, copy_name, mode, is_at_risk))
-    except OSError:  # the build names a changed file that has no copy
-        pass
+    except OSError as error:
+        if version_of(path):  # or else it has just been removed
+            remedy = "make room, write to another name, or open it for reading only"
+            raise NoCopyError(
+                error.errno, f"{path} may change, and the build cannot copy it ({error.strerror}); {remedy}"
+            ) from None
 
 
 def append_to_log(log_path: str, line: tuple[object, ...]) -> None:

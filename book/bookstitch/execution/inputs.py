@@ -21,13 +21,14 @@ import re
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
+from bookstitch import git
 from bookstitch.caching import file_groups, file_tracer, store
 from bookstitch.caching.fingerprints import fingerprint, fingerprints
 from bookstitch.config.settings import Settings
 from bookstitch.files import PAGE_SUFFIXES, files, write_atomically
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import Notebook, is_numbered_notebook
-from bookstitch.writes import stores
+from bookstitch.writes import leftovers, stores
 from bookstitch.writes.run_record import RunRecord
 
 LEFT_BY_EDITORS = re.compile(r"\.(?!env$).*|.*~|#.*#")
@@ -50,6 +51,9 @@ def neighbour_fingerprints(settings: Settings) -> dict[str, str]:
     for name, (fingerprint_before, fingerprint_after) in store.read(path_of_write_record(settings)).items():
         if fingerprint_by_name.get(name, "") == fingerprint_after:
             fingerprint_by_name[name] = fingerprint_before
+    for whole in leftovers.read_ledger(settings)[0]:  # a chapter may have added to it
+        for part in stores.parts_of(whole):
+            fingerprint_by_name.pop(settings.name(part), None)
     return {name: file_fingerprint for name, file_fingerprint in fingerprint_by_name.items() if file_fingerprint}
 
 
@@ -106,6 +110,8 @@ def input_marks(settings: Settings, demo: Notebook, record: RunRecord) -> dict[P
     for path, change in watch.changes.items():
         if change.is_undone and path not in record.made_files and marks.get(path) != store.OVERTAKEN:
             marks[path] = fingerprint(settings, path)  # `ordering.refresh_records` puts the original's fingerprint here
+        elif demo.is_chapter and change.before and watch.is_redrawn(change) and git.is_tracked(path):
+            marks[path] = fingerprint(settings, path)  # git may bring the old figure back
         elif change.after and not change.before:
             marks.setdefault(path, store.WRITTEN)
     own_folder = demo.path.parent.resolve()
@@ -118,6 +124,8 @@ def input_marks(settings: Settings, demo: Notebook, record: RunRecord) -> dict[P
         other_paths += [path for used_store in watch.used_stores for path in files(used_store) if path not in written_files]
     for path in other_paths:
         marks.setdefault(path, store.OVERTAKEN if watch.may_have_missed_edit(path) else fingerprint(settings, path))
+    for whole in record.made_leftovers:  # the next run would make it from nothing again, whatever it holds by then
+        marks = {path: mark for path, mark in marks.items() if stores.whole_of(path, {}) != whole} | {whole: store.WRITTEN}
     return store.without_hashed_inputs(settings, marks, source_fingerprints(settings))
 
 

@@ -4,7 +4,7 @@ A chapter that has written files, or looks as if it will, runs after all earlier
 a write, the reader's `inputs` show it afterwards, and the `scheduler` runs the reader again.
 
 The author's own files are put back after every build (`originals`). So a chapter that changes one runs again before its readers do.
-Demos have no order, except for those that open the same database. They run as chapters do.
+Demos have no order, but those that open the same database run one after another.
 """
 
 from __future__ import annotations
@@ -26,8 +26,9 @@ from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import Key
 from bookstitch.notebooks.results import Result
 from bookstitch.writes import products, stores
+from bookstitch.writes.leftovers import Leftovers
 from bookstitch.writes.run_record import OVERWRITES, WRITTEN
-from bookstitch.writes.writing_code import database_names, may_write
+from bookstitch.writes.writing_code import added_files, may_write
 
 
 def batches(settings: Settings, chapters: list[Result]) -> Iterator[list[Result]]:
@@ -44,11 +45,14 @@ def batches(settings: Settings, chapters: list[Result]) -> Iterator[list[Result]
             yield list(group)
 
 
-def sharing_a_database(demos: list[Result]) -> list[Result]:
-    """Return the demos that open a database which another demo opens too."""
-    names_by_key = {result.demo.key: database_names(result.demo) for result in demos}
-    user_counts = Counter(name for names in names_by_key.values() for name in names)
-    return [result for result in demos if any(user_counts[name] > 1 for name in names_by_key[result.demo.key])]
+def sharing_a_database(demos: list[Result], leftovers: Leftovers) -> list[Result]:
+    """Return the demos that open a database or a log which another demo opens too."""
+    paths_by_key = {result.demo.key: added_files(result.demo) for result in demos}
+    for whole, entry in leftovers.entries.items():
+        for key in paths_by_key.keys() & entry.writers:
+            paths_by_key[key].add(whole)
+    user_counts = Counter(path for paths in paths_by_key.values() for path in paths)
+    return [result for result in demos if any(user_counts[path] > 1 for path in paths_by_key[result.demo.key])]
 
 
 def writers_of_missing_file(cause: str, earlier_chapters: list[Result]) -> list[Result]:

@@ -29,7 +29,7 @@ def why_due(settings: Settings, result: Result, is_unchanged: Callable[[str, str
     if result.demo.saved or (result.why_cannot_run and settings.falls_back):
         return ""
     if unfinished_sign(settings, result).exists() and not result.why_cannot_run:  # its files may be half written
-        return "its last run was interrupted"
+        return unfinished_sign(settings, result).read_text("utf8") or "its last run was interrupted"
     if result.path.exists():
         content = store.read(result.path)
         return store.why_stale(settings, content, is_unchanged) or why_record_again(settings, result, content)
@@ -72,12 +72,17 @@ def key_parts(settings: Settings, result: Result) -> dict[str, str]:
 @contextmanager
 def noting_run(settings: Settings, result: Result) -> Iterator[None]:
     """Remember what a notebook runs with in this block, and whether the block is interrupted."""
-    sign = unfinished_sign(settings, result)
-    sign.parent.mkdir(exist_ok=True)
-    sign.touch()
+    demand_run(settings, result)
     write_atomically(last_run_path(settings, result), json.dumps(key_parts(settings, result)))
     yield
-    sign.unlink(missing_ok=True)
+    unfinished_sign(settings, result).unlink(missing_ok=True)
+
+
+def demand_run(settings: Settings, result: Result, reason: str = "") -> None:
+    """Make a notebook due until it has run to its end, in this build or in a later one."""
+    sign = unfinished_sign(settings, result)
+    sign.parent.mkdir(exist_ok=True)
+    write_atomically(sign, reason)
 
 
 def last_run_path(settings: Settings, result: Result) -> Path:

@@ -43,10 +43,12 @@ from bookstitch.notebooks.console import say
 from bookstitch.notebooks.discovery import Key, Notebook, name_and_language, select, unknown_demo_message
 from bookstitch.notebooks.results import Result, prepare_notebook
 from bookstitch.problems import BookError
-from bookstitch.writes import originals
+from bookstitch.writes import originals, restore
+from bookstitch.writes.leftovers import Leftovers
 from bookstitch.writes.writing_code import may_write
 
 RUNS_MAX = 2  # of one notebook in one build: two that rewrite each other's data would never settle
+LOST = "was changed in place while the notebooks ran, and was too large to copy; unless you changed it, restore it from your backup"
 
 
 def locate_results(settings: Settings, demos: Mapping[Key, Notebook]) -> dict[Key, Result]:
@@ -126,15 +128,15 @@ def execute(
     results = [result for result in all_results if not result.demo.saved]
     with lock(settings):
         shutil.rmtree(settings.cache / "running", ignore_errors=True)  # left by a killed build; no other build is running
-        originals.recover(settings)
-        execution = Execution(settings, force=force, only=only, on_start=on_start, on_end=on_end)
+        restore.recover(settings)
+        execution = Execution(settings, results, force=force, only=only, on_start=on_start, on_end=on_end)
         execution.waiting_keys.update(result.demo.key for result in results if execution.why_due(result))
         demos = [result for result in results if not result.demo.is_chapter]
         execution.run_demos(demos)
         execution.run_chapters([result for result in results if result.demo.is_chapter], demos)
         execution.keep_current_despite_writes(results)
-        if execution.problems_by_key:
-            raise BookError(sorted(problem for problems in execution.problems_by_key.values() for problem in problems))
+        if problems := execution.problems():
+            raise BookError(problems)
         if forget_others:
             store.prune(settings, {result.path.name for result in results}, of_notebooks=True)
         notices.mention_oversights(settings, filter(execution.is_selected, all_results))
@@ -230,6 +232,7 @@ class Execution:
     def __init__(
         self,
         settings: Settings,
+        results: list[Result],
         *,
         force: bool,
         only: Collection[Key],
@@ -241,7 +244,13 @@ class Execution:
         self.selected_keys = only
         self.on_start = on_start
         self.on_end = on_end
-        self.originals = originals.Originals(settings)
+        # Demos run first.
+        self.runnable_results = [
+            result for result in sorted(results, key=lambda result: result.demo.is_chapter) if not result.why_cannot_run
+        ]
+        self.leftovers = Leftovers(settings, (result.demo for result in self.runnable_results))
+        self.originals = originals.Originals(settings, self.leftovers)
+        self.reason_by_owed_key: dict[Key, str] = {}  # of the notebooks whose data has been set aside, and that have not run since
         # Many results share an input, so each is looked at only once between two runs.
         self.is_input_unchanged = cache(partial(store.is_input_unchanged, settings))
         self.start_lock = threading.Lock()
@@ -253,6 +262,10 @@ class Execution:
         self.written_files_by_key: dict[Key, set[Path]] = {}  # by each notebook's last run
         self.problems_by_key: dict[Key, list[str]] = {}  # of the notebooks that stop the build
 
+    def problems(self) -> list[str]:
+        losses = [f"{self.settings.name(path)}: {LOST}" for path in self.originals.lost_files]
+        return sorted([*losses, *(problem for problems in self.problems_by_key.values() for problem in problems)])
+
     def is_selected(self, result: Result) -> bool:
         return not self.selected_keys or result.demo.key in self.selected_keys
 
@@ -263,6 +276,8 @@ class Execution:
             return ""
         if self.force and not run_count:
             return "--force was given"
+        if self.leftovers.has_to_repeat(result.demo.key):
+            return "it has continued the data of an earlier run"
         if run_count and not result.path.exists():  # it has just failed
             could_recover = result.demo.is_chapter and bool(self.failure_cause(result))
             return failures.why_stale(self.settings, result.demo, result.path) if could_recover else ""
@@ -292,13 +307,16 @@ class Execution:
             runs = self.due_runs(demos)
             if not runs:
                 return
-            ordered_demos = ordering.sharing_a_database(demos)
+            ordered_demos = ordering.sharing_a_database(demos, self.leftovers)
             lone_runs = [due_run for due_run in runs if runs_alone(due_run.result.demo) or due_run.result in ordered_demos]
-            with inputs.ignoring_writes_to_neighbours(self.settings), self.originals:
-                self.run_group([due_run for due_run in runs if due_run not in lone_runs], self.settings.workers)
-                self.run_group(lone_runs, 1)
-                written_files = self.originals.unedited_files_by_notebook()
-            ordering.refresh_records(self.settings, list(filter(self.is_selected, ordered_demos)), written_files, ())
+            parallel_runs = [due_run for due_run in runs if due_run not in lone_runs]
+            # The author's database is put back after each group, so no demo finds what another has added.
+            for group in filter(None, [parallel_runs, *([due_run] for due_run in lone_runs)]):
+                with inputs.ignoring_writes_to_neighbours(self.settings), self.originals:
+                    self.run_afresh(group)
+                    written_files = self.originals.unedited_files_by_notebook()
+                ordering.refresh_records(self.settings, list(filter(self.is_selected, ordered_demos)), written_files, ())
+                ordering.refresh_records(self.settings, [result for result, _ in group], {}, self.originals.restored_names)
             self.keep_current_despite_writes(demos)
 
     @contextlib.contextmanager
@@ -337,14 +355,52 @@ class Execution:
         earlier_chapters: list[Result] = []
         for batch in ordering.batches(self.settings, chapters):
             runs = self.due_runs(batch)
-            due_chapters = [result for result, _ in runs]
-            overwriters = ordering.overwriters(self.settings, due_chapters, self.not_yet_run(earlier_chapters))
-            self.run_group([Run(result, "it changes a file that a later chapter uses") for result in overwriters], 1)
-            self.run_group(runs, self.settings.workers)
-            self.keep_current_despite_writes(due_chapters)
+            self.run_afresh(runs)
+            self.keep_current_despite_writes([result for result, _ in runs])
             for result in batch:
-                self.run_group(self.runs_for_retry(result, earlier_chapters), 1)
+                for retry in self.runs_for_retry(result, earlier_chapters):
+                    self.run_afresh([retry])
             earlier_chapters += batch
+
+    def run_afresh(self, runs: list[Run]) -> None:
+        """Run notebooks side by side, with the files that the earlier notebooks would have left in a fresh checkout."""
+        if not runs:
+            return
+        results = [result for result, _ in runs]
+        for result in results:
+            self.set_aside_leftovers(result)
+        while prerequisite := self.first_prerequisite(results):
+            is_demo = not prerequisite.result.demo.is_chapter
+            with inputs.ignoring_writes_to_neighbours(self.settings) if is_demo else contextlib.nullcontext():
+                self.run_afresh([prerequisite])
+        self.run_group(runs)
+
+    def set_aside_leftovers(self, result: Result) -> None:
+        """Clear a notebook's way, and note who has to write that data again. A demo needs no earlier demo."""
+        if result.why_cannot_run:
+            return
+        writer_keys, moved_files = self.leftovers.set_aside_for(result.demo)
+        self.originals.forget(moved_files)
+        first_position = 0 if result.demo.is_chapter else self.leftovers.position[result.demo.key]
+        for writer in self.runnable_results[first_position:] if writer_keys else ():
+            if writer.demo.key in writer_keys and writer is not result:
+                self.reason_by_owed_key[writer.demo.key] = f"it shares data with {self.settings.name(result.demo.path)}"
+                reasons.demand_run(self.settings, writer, self.reason_by_owed_key[writer.demo.key])
+        if moved_files:
+            reasons.demand_run(self.settings, result)
+            self.is_input_unchanged.cache_clear()
+
+    def first_prerequisite(self, results: list[Result]) -> Run | None:
+        """Return the first earlier notebook that has to run before these chapters, because they use what it writes."""
+        chapters = [result for result in results if result.demo.is_chapter and not result.why_cannot_run]
+        earlier_results = self.runnable_results[: self.leftovers.position[chapters[0].demo.key]] if chapters else []
+        earlier_chapters = self.not_yet_run([result for result in earlier_results if result.demo.is_chapter])
+        overwriters = ordering.overwriters(self.settings, chapters, earlier_chapters)
+        reason_by_key = {result.demo.key: "it changes a file that a later chapter uses" for result in overwriters}
+        reason_by_key |= self.reason_by_owed_key
+        return next(
+            (Run(result, reason_by_key[result.demo.key]) for result in earlier_results if result.demo.key in reason_by_key), None
+        )
 
     def not_yet_run(self, chapters: list[Result]) -> list[Result]:
         """Return the chapters that could have run in this pass, and have not."""
@@ -370,6 +426,7 @@ class Execution:
         with self.start_lock:
             self.on_end(result)
         self.run_counts[demo_key] += 1
+        self.reason_by_owed_key.pop(demo_key, None)
         self.is_input_unchanged.cache_clear()
         # A notebook that had to run again may have changed its own inputs, unseen.
         if written_files or may_write(result.demo) or self.run_counts[demo_key] == RUNS_MAX:
@@ -393,10 +450,10 @@ class Execution:
             notices.mention_missing_kernel(self.settings, result)
             self.on_start(result)
 
-    def run_group(self, runs: list[Run], workers: int) -> None:
-        """Run these notebooks on the given number of threads, each waiting for a kernel."""
+    def run_group(self, runs: list[Run]) -> None:
+        """Run these notebooks on threads, each waiting for a kernel."""
         self.waiting_keys.update(result.demo.key for result, _ in runs)
-        pool = ThreadPoolExecutor(max_workers=workers)
+        pool = ThreadPoolExecutor(max_workers=self.settings.workers)
         try:
             for future in as_completed([pool.submit(self.run_one, result, reason) for result, reason in runs]):
                 future.result()

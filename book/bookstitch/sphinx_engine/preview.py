@@ -29,7 +29,7 @@ from bookstitch.problems import BookError
 from bookstitch.sphinx_engine import drafts
 from bookstitch.sphinx_engine.preview_jobs import Job, Outcome, run_notebooks, write_pages
 from bookstitch.stitching.build_state import DRAFT
-from bookstitch.writes import originals
+from bookstitch.writes import restore
 
 POLL_S = 0.2
 STATUS = "/_bookstitch/status"
@@ -128,7 +128,7 @@ class Preview:
             while not job.wait(POLL_S):
                 self.status.update(activity=f"Running {job.progress or 'the notebooks'}… Pages may show saved outputs meanwhile.")
                 changed_files = changed_paths(self.mtimes, modification_times(self.watched_paths))
-                edited_paths = changed_files - drafted_data - originals.in_flux(settings)
+                edited_paths = changed_files - drafted_data - restore.in_flux(settings)
                 if not edited_paths and time.monotonic() < first_draft_time:
                     continue
                 first_draft_time = math.inf

@@ -1,93 +1,143 @@
 """Guards the author's files while notebooks run.
 
 A notebook runs in its own folder, as in Jupyter, and a `%%writefile` or `!rm` there may hit a file that exists nowhere else. So a
-file gets one of the `backups` before it changes, and each `run_watch` reports its run's changes here. After the last run:
-
-1. A chapter's change is undone, if the file is still as the chapter left it, and belongs to none of the `stores`.
-2. Any other changed file stays as it is. The build names it, and keeps its original.
-
-The changes are also noted on disk, so the next build does the same for a build that was killed.
+file gets one of the `backups` before it changes, and each `run_watch` reports its run's changes here. After the last run, `restore`
+undoes them. The changes are also noted on disk, so the next build does the same for a build that was killed.
 """
 
 from __future__ import annotations
 
 import json
 import os
-import shutil
 import threading
-from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
 
-from bookstitch.caching import file_tracer, store
+from bookstitch import git
+from bookstitch.caching import file_tracer
 from bookstitch.caching.file_tracer import version_of
 from bookstitch.caching.traces import Version
 from bookstitch.config.settings import Settings
-from bookstitch.files import PAGE_SUFFIXES, files, write_atomically
-from bookstitch.notebooks.console import say
-from bookstitch.notebooks.discovery import Key, is_notebook
-from bookstitch.writes import backups, products, stores
+from bookstitch.files import files, write_atomically
+from bookstitch.notebooks.discovery import Key
+from bookstitch.writes import backups, products, restore, stores
+from bookstitch.writes.leftovers import Leftovers
 from bookstitch.writes.products import Product
-
-JOURNAL = "changes.json"  # beside the pending copies
-
-
-class Change(NamedTuple):
-    """What one run did to one file."""
-
-    path: Path
-    before: Version
-    after: Version
-    original: Version  # the author's version, which an earlier run may have replaced already; None if runs made the file
-    is_undone: bool  # whether the original is to be put back
+from bookstitch.writes.restore import Change
 
 
 class Originals:
     """The guard of the runs within a `with` block."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, leftovers: Leftovers) -> None:
         self.settings = settings
+        self.leftovers = leftovers
         self.lock = threading.Lock()  # notebooks run on several threads
         self.restored_names: list[str] = []  # of the files that the end of the block has put back
+        self.lost_files: set[Path] = set()  # they have changed during any block, and neither git nor the build has a copy
 
     def __enter__(self) -> None:
         self.first_versions = versions_in_book(self.settings)
-        self.products = {path: product for path, product in products.load(self.settings).items() if os.path.exists(path)}
+        self.load_products()
         self.changes_by_notebook: dict[Key, dict[Path, Change]] = {}  # in the order of the runs
         self.copied_versions: set[tuple[Path, Version, bool]] = set()  # each with whether it was at risk
+        self.linked_versions: dict[Path, Version] = {}  # of the files that were too many to copy
+        self.known_committed_files: set[Path] | None = None
         self.may_have_missed_writes = False
+
+    def load_products(self) -> None:
+        self.products = {path: product for path, product in products.load(self.settings).items() if os.path.exists(path)}
+        self.adopted_files: set[Path] = set()  # the products that have become the author's data
+        for whole, entry in self.leftovers.current().items():
+            parts = stores.parts_of(whole)
+            for part in parts:  # the ledger outlasts `_build`, and follows a notebook that is renamed
+                known_product = self.product_at(part, version_of(part)) or Product(part.stat().st_mtime_ns)
+                self.products[part] = known_product._replace(notebook=entry.writers[0])
+            if self.leftovers.is_data(whole):
+                self.adopted_files.update(parts)
+        self.orphans = {
+            path for path, product in self.products.items() if product.notebook not in {None, *self.leftovers.notebooks}
+        }
+        self.adopted_files |= self.orphans
 
     def __exit__(self, *_error: object) -> None:
         changed_versions = {path: version for path, version in self.first_versions.items() if version_of(path) != version}
-        self.restored_names = settle(self.settings, self.changes(), changed_versions if self.may_have_missed_writes else {})
+        watched_versions = changed_versions if self.may_have_missed_writes else {}
+        self.restored_names, uncopied_files = restore.settle(
+            self.settings, self.changes(), watched_versions, self.known_committed_files or set()
+        )
+        self.lost_files |= uncopied_files & self.linked_versions.keys()
         # Links may give a restored file further names.
         self.restored_names += [
             self.settings.name(path) for path, version in changed_versions.items() if version_of(path) == version
         ]
 
+    def committed_files(self) -> set[Path]:
+        """Return the files that git could give back when the first run of this block asked."""
+        with self.lock:
+            if self.known_committed_files is None:
+                self.known_committed_files = git.committed_files(self.settings.root)
+        return {path for path in self.known_committed_files if version_of(path) == self.first_versions.get(path)}
+
     def changes(self) -> list[Change]:
         return [change for changes in list(self.changes_by_notebook.values()) for change in changes.values()]
 
-    def original_of(self, path: Path, version: Version, notebook: Key) -> Version:
-        """Return the author's version of a file that a notebook has found in this version, or None if runs made the file."""
+    def change_that_left(self, path: Path, version: Version, notebook: Key) -> Change | None:
+        """Return the change by which another notebook has left a file in this version."""
         for key, changes in reversed(list(self.changes_by_notebook.items())):
             if key != notebook and path in changes and changes[path].after == version:
-                return changes[path].original
+                return changes[path]
+        return None
+
+    def original_of(self, path: Path, version: Version, notebook: Key) -> Version:
+        """Return the author's version of a file that a notebook has found in this version, or None if runs made the file."""
+        if change := self.change_that_left(path, version, notebook):
+            return change.original
         return None if self.product_at(path, version) else version
+
+    def originals_of_store(self, versions: dict[Path, Version], notebook: Key) -> dict[Path, Version]:
+        """Return `original_of` for each file of a store. Once the author has changed one of them, they are all hers."""
+        is_left_by_runs = all(
+            self.change_that_left(path, version, notebook) or self.product_at(path, version)
+            for path, version in versions.items()
+            if version and version[0] and not path.name.endswith("-shm")  # a mere reader makes those
+        )
+        if not is_left_by_runs:
+            return versions
+        changes = {path: self.change_that_left(path, version, notebook) for path, version in versions.items()}
+        return {path: change.original if change else None for path, change in changes.items()}
 
     def product_at(self, path: Path, version: Version) -> Product | None:
         product = self.products.get(path)
-        return product if product and product.has_version(version) else None
+        return product if product and product.has_version(version) and path not in self.adopted_files else None
 
     def copy_in_advance(self, versions: dict[Path, Version], *, are_at_risk: bool) -> None:
+        """Raises `NoCopyError`."""
         folder = str(backups.pending_folder(self.settings))
         with self.lock:
             for path, version in versions.items():
                 self.first_versions.setdefault(path, version)
                 if self.copied_versions.isdisjoint([(path, version, True), (path, version, are_at_risk)]):
-                    self.copied_versions.add((path, version, are_at_risk))
                     file_tracer.back_up(str(path), folder, is_at_risk=are_at_risk)
+                    self.copied_versions.add((path, version, are_at_risk))
+
+    def link_in_advance(self, versions: dict[Path, Version]) -> None:
+        folder = str(backups.pending_folder(self.settings))
+        with self.lock:
+            for path, version in versions.items() - self.linked_versions.items():
+                self.linked_versions[path] = version
+                with suppress(file_tracer.NoCopyError):  # not every file system has hard links
+                    file_tracer.back_up(str(path), folder, is_at_risk=False, links=True)
+
+    def forget(self, paths: list[Path]) -> None:
+        """Forget the files of a leftover that was set aside. If the author moves it back, it is hers."""
+        for path in paths:
+            self.first_versions.pop(path, None)
+            self.products.pop(path, None)
+            for changes in self.changes_by_notebook.values():
+                changes.pop(path, None)
+        if paths:
+            products.save(self.settings, self.products)
 
     def note_changes(self, notebook: Key, changes: dict[Path, Change]) -> None:
         """Note all that a notebook's run has changed so far."""
@@ -97,12 +147,13 @@ class Originals:
             self.changes_by_notebook[notebook] = changes
             folder = backups.pending_folder(self.settings)
             if folder.is_dir():
-                write_atomically(folder / JOURNAL, json.dumps({"changes": self.changes()}, default=str))
+                write_atomically(folder / restore.JOURNAL, json.dumps({"changes": self.changes()}, default=str))
 
     def note_products(self, new_products: dict[Path, Product]) -> None:
         with self.lock:
             if new_products:
                 self.products |= new_products
+                self.adopted_files -= new_products.keys()
                 products.save(self.settings, self.products)
 
     def prepare_second_run(self, notebook: Key) -> None:
@@ -111,13 +162,10 @@ class Originals:
             first_changes = self.changes_by_notebook.pop(notebook, {})
             if not first_changes:
                 return
-            backup_by_version = backups.pending(self.settings)
-            for path, change in list(first_changes.items()):
-                backup = backup_by_version.get((path, change.before))
-                if backup and change.is_undone and version_of(path) == change.after:
-                    with suppress(OSError):
-                        put_back(self.settings, backup)
-                        del first_changes[path]
+            changes = [change._replace(original=change.before) for change in first_changes.values()]
+            for whole_changes in restore.undo(self.settings, changes, backups.pending(self.settings)).values():
+                for change in whole_changes.changes:
+                    del first_changes[change.path]
             # The changes that remain are now like those of another notebook.
             self.changes_by_notebook[f"{notebook} (run {len(self.changes_by_notebook)})"] = first_changes
 
@@ -135,99 +183,3 @@ class Originals:
 def versions_in_book(settings: Settings) -> dict[Path, Version]:
     folders = [settings.root] if settings.notebooks.is_relative_to(settings.root) else [settings.root, settings.notebooks]
     return {path: version_of(path) for folder in folders for path in files(folder)}
-
-
-def is_page(path: Path) -> bool:
-    return path.suffix in PAGE_SUFFIXES or is_notebook(path)
-
-
-def settle(settings: Settings, changes: list[Change], watched_versions: dict[Path, Version]) -> list[str]:
-    """Apply the two rules, and return the names of the files that got their content back.
-
-    ``watched_versions`` has the earlier versions of the files that a run may have changed without being known to.
-    """
-    backup_by_version = backups.pending(settings)
-    last_changes = {change.path: change for change in changes if version_of(change.path) == change.after}
-    # A later or killed run may have left a log beside a database that a chapter has changed.
-    undone_changes = {path: change for path, change in last_changes.items() if change.is_undone and not stores.store_of(path, {})}
-    note_by_name = {}
-    for path, change in reversed(undone_changes.items()):  # if links give a file two names, the earlier copy is the original
-        if backup := backup_by_version.get((path, change.original)):
-            with suppress(OSError):  # for example, a folder has taken its name; the second rule then applies
-                if note := put_back(settings, backup):
-                    note_by_name[settings.name(path)] = note
-    if note_by_name:
-        lines = [f"  {name} ({note})" for name, note in sorted(note_by_name.items())]
-        say("bookstitch: put back your files that notebooks changed:", *lines)
-        say("  If one of them is only a notebook's old output, delete it and build again to publish the new version.")
-    known_originals = [(change.path, change.original) for change in changes]
-    for path, version in dict.fromkeys([*known_originals, *unexplained_changes(settings, changes, watched_versions)]):
-        backup = backup_by_version.get((path, version))
-        if version is None or version_of(path) == version or (backup and backup.matches_file()):
-            continue
-        event = "changed" if os.path.exists(path) else "was removed"
-        outcome = (
-            f"its original is {settings.name(backups.keep_original(settings, backup))}" if backup else "there is no copy of it"
-        )
-        say(f"bookstitch: {settings.name(path)} {event} while the notebooks ran; {outcome}")
-    backups.delete_pending(settings)
-    return list(note_by_name)
-
-
-def put_back(settings: Settings, backup: backups.Backup) -> str:
-    """Restore a file. Returns what became of the version that was there, or an empty string if that had the same content."""
-    if backup.matches_file():
-        note = ""
-    elif backup.path.exists():
-        note = f"the changed version is {settings.name(backups.keep_displaced(settings, backup.path))}"
-    else:
-        note = "it was removed"
-    backup.copy_to(backup.path)
-    return note
-
-
-def unexplained_changes(settings: Settings, changes: list[Change], versions: dict[Path, Version]) -> Iterable[tuple[Path, Version]]:
-    """Yield the author's files that have changed apart from ``changes``, with their earlier versions.
-
-    It leaves out the pages that the author has saved, and the files that an engine has changed in its own folder.
-    """
-    explained_paths = {change.path for change in changes}
-    product_by_path = products.load(settings)
-    paths_at_risk = {backup.path for backup in backups.pending(settings).values() if backup.is_at_risk}
-    for path, version in versions.items():
-        if path in explained_paths or version_of(path) == version:
-            continue
-        is_product = path in product_by_path and product_by_path[path].has_version(version)
-        is_saved_page = path not in paths_at_risk and path.exists() and is_page(path)
-        if not (is_product or is_saved_page or stores.is_store_folder(path.parent, {})):
-            yield path, version
-
-
-def read_journal(settings: Settings) -> list[Change]:
-    changes = []
-    for name, *versions, is_undone in store.read(backups.pending_folder(settings) / JOURNAL).get("changes", ()):
-        before, after, original = (version and tuple(version) for version in versions)
-        changes.append(Change(Path(name), before, after, original, is_undone))
-    return changes
-
-
-def recover(settings: Settings) -> None:
-    """Finish the work of a build that was killed. The caller holds the lock on the results."""
-    if backups.pending_folder(settings).is_dir():
-        # The journal of a book that has been copied or moved names the files at its old place, which are not this build's.
-        changes = [change for change in read_journal(settings) if change.path.is_relative_to(settings.root)]
-        first_versions = dict(reversed(backups.pending(settings).keys()))
-        settle(settings, changes, first_versions)
-    if not (settings.cache / "at-risk.json").exists():  # version 0.5 copied the whole book, and left this file if it was killed
-        shutil.rmtree(settings.cache / "copies", ignore_errors=True)
-
-
-def in_flux(settings: Settings) -> set[Path]:
-    """Return the author's files that an execution has overwritten or deleted, and has not yet put back. It takes no lock."""
-    copies_at_risk = [backup for backup in backups.pending(settings).values() if backup.is_at_risk]
-    originals: dict[Path, Version] = {backup.path: backup.version for backup in reversed(copies_at_risk)}
-    for path, product in products.load(settings).items():
-        if product.has_version(originals.get(path)):
-            del originals[path]
-    originals |= {change.path: change.original if change.is_undone else None for change in read_journal(settings)}
-    return {path for path, version in originals.items() if version and version_of(path) != version}

@@ -12,8 +12,8 @@ from bookstitch.caching.file_tracer import version_of
 from bookstitch.caching.traces import Version
 from bookstitch.notebooks.discovery import Notebook
 from bookstitch.writes import backups
-from bookstitch.writes.originals import Change, is_page
 from bookstitch.writes.products import Product
+from bookstitch.writes.restore import Change, is_page
 from bookstitch.writes.run_watch import RunWatch, first_solution_number
 
 # The keys that a run adds to its result or failure. All but the last are lists of names.
@@ -32,13 +32,13 @@ def public_code_count(demo: Notebook) -> int:
 class RunRecord:
     """The files of a run that has just ended."""
 
-    def __init__(self, watch: RunWatch) -> None:
+    def __init__(self, watch: RunWatch, made_leftovers: set[Path]) -> None:
         self.watch = watch
+        self.made_leftovers = made_leftovers  # the databases, stores and logs that the run has made from nothing
         self.settings = watch.settings
         self.backup_by_version = backups.pending(self.settings) if watch.changes or watch.unexplained_files else {}
         self.written_files = {path for path, change in watch.changes.items() if change.after}
         self.made_files = {path for path in self.written_files if self.is_made(watch.changes[path])}
-        self.made_files |= {path for path in watch.store_files if path.parent in watch.continued_stores and path.exists()}
         self.answer_files = set(filter(self.is_answer, self.written_files))
         if watch.may_have_missed_writes:
             self.add_unexplained_files()
@@ -78,6 +78,8 @@ class RunRecord:
     def is_made(self, change: Change) -> bool:
         """Whether the file that the build leaves behind is the work of the notebook's code, here or in the author's Jupyter."""
         path = change.path
+        if path in self.watch.store_files and (change.is_undone or change.original):
+            return False
         if change.original is None:
             product = self.watch.originals.product_at(path, change.before)
             return product is None or product.is_made

@@ -5,10 +5,11 @@ Their writes are found by comparing the book's files before and after the run. B
 unseen change to one of the author's files counts as the run's only if the file is a *suspect*:
 
 - a write in the code spells out its name (`writing_code`), or
+- a command that may write was given the file, or
 - the code names the file and has a write that may hit any file, and the run did go where the tracer is blind.
 
-Suspects are copied before the run. So are the book's smallest files, in case the code computes a name.
-Every change to one of the `stores` that the run has used is the run's.
+A file stops being a suspect if it changes during a cell that cannot have written it. Every change to one of the `stores` that the
+run has used is the run's.
 """
 
 from __future__ import annotations
@@ -16,24 +17,24 @@ from __future__ import annotations
 import os
 import re
 import time
+from collections import defaultdict
 from collections.abc import Iterable
 from functools import cached_property
 from pathlib import Path
 
 from bookstitch import git
 from bookstitch.assignments.public_version import is_assignment, read_marks
-from bookstitch.caching import file_tracer, store
+from bookstitch.caching import file_groups, file_tracer, store
 from bookstitch.caching.file_tracer import version_of
 from bookstitch.caching.traces import Trace, Version
 from bookstitch.files import GENERATED, files
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import Notebook
 from bookstitch.writes import backups, stores, writing_code
-from bookstitch.writes.originals import Change, Originals, is_page, versions_in_book
+from bookstitch.writes.originals import Originals, versions_in_book
+from bookstitch.writes.restore import Change, is_page
 
-SUSPECT_BYTES_MAX = 500_000_000  # of the copies before one run
-SPARE_BYTES_MAX = 10_000_000  # of those that are not of suspects
-FILE_BYTES_MIN = 10_000  # a smaller file counts as this much, since each copy takes time
+LARGE_PRODUCT_BYTES = 100_000_000  # the tracer does not copy a larger file that a run has made, such as a model
 WORD = re.compile(r"[\w./*-]+")
 
 
@@ -71,13 +72,16 @@ class RunWatch:
         self.command_files: set[Path] = set()  # the files that commands mention
         self.named_files: set[Path] = set()  # both kinds, and all others that the code names
         self.versions_before = self.look_at_files()
-        self.earlier_versions = originals.first_versions | self.versions_before  # these cover the whole book, if less exactly
+        last_known_versions = originals.first_versions | {change.path: change.after for change in originals.changes()}
+        self.earlier_versions = ({} if self.compares_book else last_known_versions) | self.versions_before  # of the whole book
+        self.added_files = writing_code.added_files(demo)
         self.used_stores: set[Path] = set()  # those that the run has opened, or that its code names
         self.store_files: set[Path] = set()  # the engines' own files, of the stores that the run has changed
         self.continued_stores: set[Path] = set()  # the folders among those stores that the run has neither made nor replaced
         self.suspects = set(filter(self.could_be_suspect, self.named_files))
-        self.safe_versions: dict[Path, Version] = {}  # of the suspects, before a cell that cannot change them unseen
-        self.copy_in_advance()
+        self.edited_files: set[Path] = set()  # they were suspects, until the author saved them
+        self.cell_versions: dict[Path, Version] = {}  # of the suspects, before the current cell
+        self.earlier_command_count = 0  # of the writing commands before that cell
         self.began_ns = time.time_ns()
 
     @property
@@ -86,8 +90,14 @@ class RunWatch:
         book_folder = f"{self.settings.root}{os.sep}"
         foreign_folders = [prefix.replace("/", os.sep) for prefix in store.foreign_folders(self.settings)]
         skipped_folders = [prefix for prefix in foreign_folders if not book_folder.startswith(prefix)]
+        skipped_folders += [f"{path}{os.sep}" for path in list(self.originals.products) if self.is_large_product(path)]
         lines = [str(backups.pending_folder(self.settings)), book_folder, str(self.began_ns), *skipped_folders]
         return {file_tracer.BACKUP_VARIABLE: "\n".join(lines)}
+
+    def is_large_product(self, path: Path) -> bool:
+        version = self.earlier_versions.get(path)
+        is_large = version is not None and version[0] > LARGE_PRODUCT_BYTES
+        return is_large and self.originals.product_at(path, version) is not None and not stores.store_of(path, {})
 
     @property
     def is_traced(self) -> bool:
@@ -135,11 +145,6 @@ class RunWatch:
         foreign_prefixes = store.foreign_folders(self.settings)
         return {path for path in paths if path != self.demo.path and store.is_authors_path(self.settings, path, foreign_prefixes)}
 
-    def copy_in_advance(self) -> None:
-        spare_files = self.versions_before.keys() if self.may_write_anywhere else self.named_files
-        self.originals.copy_in_advance(self.smallest(self.suspects, SUSPECT_BYTES_MAX), are_at_risk=True)
-        self.originals.copy_in_advance(self.smallest(spare_files - self.suspects, SPARE_BYTES_MAX), are_at_risk=False)
-
     def could_be_suspect(self, path: Path) -> bool:
         if path in self.targets:
             return True
@@ -147,17 +152,18 @@ class RunWatch:
             return path in self.command_files
         return bool(self.writes.hidden) or (self.writes.exist and not self.is_python)
 
-    def smallest(self, paths: Iterable[Path], bytes_left: int) -> dict[Path, Version]:
-        """Return the versions of as many of the author's files as fit into a number of bytes."""
-        candidates = [(version, path) for path in paths if (version := self.versions_before[path])]
-        versions: dict[Path, Version] = {}
-        for version, path in sorted(candidates):
-            if not self.originals.product_at(path, version):
-                bytes_left -= max(version[0], FILE_BYTES_MIN)
-                if bytes_left < 0:
-                    break
-                versions[path] = version
-        return versions
+    def add_arguments(self) -> None:
+        """Make suspects of the files that commands were given, now that the variables in those commands are filled in."""
+        self.trace.catch_up()
+        for path in self.trace.arguments.keys() - self.command_files - {self.demo.path}:
+            argument = self.trace.arguments[path]
+            if argument.changed_ns < self.began_ns:  # or else the run may have made it
+                self.versions_before.setdefault(path, argument.version)
+                self.earlier_versions.setdefault(path, argument.version)
+            self.command_files.add(path)
+            self.named_files.add(path)
+            if path not in self.edited_files:
+                self.suspects.add(path)
 
     def has_written_unseen(self, path: Path) -> bool:
         """Whether a change that the tracer did not see counts as this run's."""
@@ -167,7 +173,7 @@ class RunWatch:
         if stores.store_of(path, self.earlier_versions) not in (None, *self.used_stores):  # a demo beside this one has it open
             return False
         if version is None or self.originals.product_at(path, version):  # no file of the author's is at stake
-            if path in self.named_files and self.may_write_anywhere:
+            if path in self.trace.arguments or (path in self.named_files and self.may_write_anywhere):
                 return True
             may_be_its_work = self.is_blind and (self.may_write_anywhere or self.is_assignment)
             return may_be_its_work and not is_page(path)
@@ -192,23 +198,55 @@ class RunWatch:
         is_temporary = self.is_blind or not path.is_relative_to(self.settings.root) or not os.path.exists(path)
         return None if is_temporary and path not in self.originals.first_versions else write.version
 
-    def is_put_back(self, path: Path) -> bool:
-        """Demos rewrite files on purpose. Hidden folders and those outside the project hold the state of other programs."""
+    def is_in_project(self, path: Path) -> bool:
+        """Hidden folders and those outside the project hold the state of other programs."""
         folder_names = [name for name in self.settings.name(path).split("/")[:-1] if name != os.pardir]
-        if not self.demo.is_chapter or any(name.startswith(".") or name in GENERATED for name in folder_names):
-            return False
-        if stores.store_of(path, self.earlier_versions):
+        if any(name.startswith(".") or name in GENERATED for name in folder_names):
             return False
         if path.is_relative_to(self.settings.root) or path in self.relatively_named_files:
             return True
         return path.is_relative_to(self.repository) or path in self.real_book_files
 
+    def is_put_back(self, change: Change) -> bool:
+        """Whether a change to a file of the author's is undone. Demos rewrite files on purpose, so only their additions are."""
+        if change.path in self.originals.orphans:  # a notebook that has gone made it, and this one may have taken over
+            leftovers = self.originals.leftovers
+            is_data = stores.whole_of(change.path, self.earlier_versions) in leftovers.entries
+            return is_data and self.demo.key not in leftovers.new_keys
+        is_undone_kind = not self.is_redrawn(change) if self.demo.is_chapter else self.is_addition(change)
+        return is_undone_kind and self.is_in_project(change.path)
+
+    def is_redrawn(self, change: Change) -> bool:
+        """Whether the run has drawn a figure anew. The page must show that version, so it stays, as it would in Jupyter."""
+        path = change.path
+        if not (change.after and (file_groups.is_picture(path) or path.suffix == ".html")) or self.is_assignment:
+            return False
+        if any(source.lstrip().startswith("%%") and path.name in source.lstrip().partition("\n")[0] for source in self.sources):
+            return False  # the text of a `%%writefile` is an example
+        if write := self.trace.first_writes.get(path) or self.trace.arguments.get(path):
+            return write.replaces_unread
+        return not self.is_python or path in writing_code.target_files(self.demo, self.writes.fresh_targets)
+
+    def is_addition(self, change: Change) -> bool:
+        """Whether the run has changed a database, a store or a log, other than by only writing it anew."""
+        path = change.path
+        if path in self.store_files:
+            return True
+        if path in self.trace.additions:
+            return self.trace.additions[path] != change.after
+        if path in self.trace.first_writes or not change.after:
+            return False
+        if stores.is_database(path):
+            return bool(change.before) or not self.trace.writing_command_count  # a command may have downloaded it
+        has_grown = change.before is not None and 0 < change.before[0] < change.after[0]
+        backup = has_grown and backups.pending(self.settings).get((path, change.before))
+        return bool(backup and backup.is_prefix_of_file())
+
     def find_stores(self) -> None:
-        self.trace.catch_up()
         used_paths = {*self.trace.first_reads, *self.trace.first_writes, *self.named_files}
         self.used_stores = set(filter(None, (stores.store_of(path, self.earlier_versions) for path in used_paths)))
         for used_store in self.used_stores:
-            paths = stores.engine_files(used_store, self.earlier_versions)
+            paths = stores.engine_files(used_store, self.earlier_versions).union(stores.parts_of(used_store))
             if all(version_of(path) == self.earlier_versions.get(path) for path in paths):
                 continue
             self.store_files |= paths
@@ -216,21 +254,30 @@ class RunWatch:
                 self.continued_stores.add(used_store)
 
     def find_changes(self, compared_paths: Iterable[Path]) -> None:
-        self.trace.catch_up()
         replaced_versions = {path: self.earlier_versions.get(path) for path in self.store_files}
         replaced_versions |= {path: self.version_before_write(path) for path in self.trace.first_writes}
         for path in compared_paths:
             version = self.versions_before.get(path)
             if version_of(path) != version and self.has_written_unseen(path):
                 replaced_versions.setdefault(path, version)
-        self.changes = {}
+        versions_by_whole: dict[Path, dict[Path, Version]] = defaultdict(dict)
         for path, before in replaced_versions.items():
-            after = version_of(path)
-            if after != before:
-                is_engines_work = path.parent in self.continued_stores  # copies of a few of its files would be no use
-                original = None if is_engines_work else self.originals.original_of(path, before, self.demo.key)
-                self.changes[path] = Change(path, before, after, original, original is not None and self.is_put_back(path))
+            if path in self.store_files and (before or version_of(path)):
+                versions_by_whole[stores.whole_of(path, self.earlier_versions)][path] = before
+            elif version_of(path) != before:
+                versions_by_whole[path][path] = before
+        self.changes = {change.path: change for versions in versions_by_whole.values() for change in self.changes_of(versions)}
         self.originals.note_changes(self.demo.key, self.changes)
+
+    def changes_of(self, versions: dict[Path, Version]) -> list[Change]:
+        """Return the changes of one file or store, from the versions that the run has found."""
+        if self.store_files.issuperset(versions):
+            originals = self.originals.originals_of_store(versions, self.demo.key)
+        else:
+            originals = {path: self.originals.original_of(path, before, self.demo.key) for path, before in versions.items()}
+        changes = [Change(path, before, version_of(path), originals[path], False) for path, before in versions.items()]
+        is_undone = any(change.original and self.is_put_back(change) for change in changes)
+        return [change._replace(is_undone=is_undone) for change in changes]
 
     def find_all_changes(self) -> None:
         versions = dict.fromkeys(self.versions_before) | self.look_at_files()
@@ -239,28 +286,30 @@ class RunWatch:
         self.find_changes(changed_files)
         self.unexplained_files = changed_files - self.changes.keys()
 
-    def may_write_unseen(self, source: str) -> bool:
-        """Whether a cell may change a suspect. A command ends with its cell, but any other write may be in a function."""
-        has_only_commands = self.is_python and all(write.startswith(("!", "%")) for write in self.writes.hidden)
-        return not has_only_commands or writing_code.writes_in([source]).exist
-
     def clear_edited_suspects(self) -> None:
         """A file that has changed during a cell which cannot write it was saved by the author."""
-        self.suspects -= {path for path, version in self.safe_versions.items() if version_of(path) != version}
+        has_calls = not all(write.lstrip().startswith(("!", "%")) for write in self.writes.hidden)
+        may_write_natively = not self.is_traced or (has_calls and file_tracer.GROUP in self.trace.kinds)
+        if not may_write_natively and self.trace.writing_command_count == self.earlier_command_count:
+            self.edited_files |= {path for path, version in self.cell_versions.items() if version_of(path) != version}
+            self.suspects -= self.edited_files
 
     def before_cell(self, cell_number: int) -> None:
         """Note the changes so far, in case the build is killed."""
+        self.add_arguments()
         self.clear_edited_suspects()
-        is_safe_cell = cell_number and not self.may_write_unseen(self.demo.content["cells"][cell_number - 1]["source"])
-        self.safe_versions = {path: version_of(path) for path in self.suspects} if is_safe_cell else {}
+        self.cell_versions = {path: version_of(path) for path in self.suspects}
+        self.earlier_command_count = self.trace.writing_command_count
         if cell_number >= self.first_solution_number and self.public_versions is None:
             self.find_all_changes()
             self.public_versions = {path: version_of(path) for path in (*self.changes, *self.unexplained_files)}
         else:
+            self.find_stores()
             self.find_changes(self.targets | self.command_files)
 
     def finish(self) -> None:
         """Note all the changes, once the kernel has gone."""
+        self.add_arguments()
         self.clear_edited_suspects()
         self.find_all_changes()
         if self.may_have_missed_writes:

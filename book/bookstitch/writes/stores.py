@@ -1,25 +1,25 @@
 """Recognises a *store*: a database that consists of several files, which its engine changes unseen.
 
-An old file among newer ones would damage such a database, so no file of a store is ever put back. A store is either
+An old file among newer ones would damage such a database, so a store is only ever copied, moved or put back whole. It is
 
-- a folder of RocksDB or LevelDB, as `durable.open` makes it, or
+- a folder of RocksDB or LevelDB, as `durable.open` makes it,
+- the three files of a shelf, or
 - a file of SQLite or DuckDB, if a log beside it has some of its data. Without a log, it is an ordinary file.
 """
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 
-from bookstitch.caching.file_tracer import version_of
+from bookstitch.caching.file_tracer import FOLDER_SIGNS, LOG_SUFFIXES, files_of_shelf, is_engine_file, version_of
 from bookstitch.caching.traces import Version
-from bookstitch.files import files
 
 FIRST_FILES = ("IDENTITY", "LOCK")  # an engine makes them with its folder
 CURRENT = "CURRENT"  # an engine replaces it whenever it opens the store for writing
-FOLDER_SIGNS = ("LOCK", CURRENT)
-LOG_SUFFIXES = ("-wal", "-journal", ".wal")
 ENGINE_SUFFIXES = (*LOG_SUFFIXES, "-shm")
 ENGINE_SUFFIX = re.compile(f"({'|'.join(map(re.escape, ENGINE_SUFFIXES))})$")
 
@@ -38,16 +38,48 @@ def first_files(folder: Path) -> list[Path]:
 
 def store_of(path: Path, earlier_versions: Mapping[Path, Version]) -> Path | None:
     """Return the folder or the database that a file belongs to, if that is a store now or was one earlier."""
-    if is_store_folder(path.parent, earlier_versions):
+    if is_engine_file(path) and is_store_folder(path.parent, earlier_versions):
         return path.parent
+    if shelf_files := files_of_shelf(path):
+        return Path(shelf_files[0])
     database = ENGINE_SUFFIX.sub("", str(path))
     logs = [Path(database + suffix) for suffix in LOG_SUFFIXES]
     log_versions = filter(None, [*map(version_of, logs), *map(earlier_versions.get, logs)])
     return Path(database) if any(size for size, _ in log_versions) else None
 
 
+def whole_of(path: Path, earlier_versions: Mapping[Path, Version]) -> Path:
+    """Return a file's store, or the file itself."""
+    return store_of(path, earlier_versions) or path
+
+
 def engine_files(store: Path, earlier_paths: Iterable[Path]) -> set[Path]:
     """Return the files that an engine keeps in its folder or beside its database, with those that it has deleted."""
     if store.is_file():
-        return {Path(f"{store}{suffix}") for suffix in ENGINE_SUFFIXES}
-    return {path for path in (*files(store), *earlier_paths) if path.parent == store}
+        return set(map(Path, files_of_shelf(store) or [f"{store}{suffix}" for suffix in ENGINE_SUFFIXES]))
+    return {path for path in (*store.glob("*"), *earlier_paths) if path.parent == store and is_engine_file(path)}
+
+
+def parts_of(whole: Path) -> list[Path]:
+    """Return the files that a store has now, or a file itself."""
+    return sorted(filter(version_of, {whole, *engine_files(whole, ())}))
+
+
+def is_database(path: Path) -> bool:
+    """Whether a file is SQLite's or DuckDB's."""
+    with suppress(OSError), path.open("rb") as file:
+        header = file.read(16)
+        return header == b"SQLite format 3\0" or header[8:12] == b"DUCK"
+    return False
+
+
+def process_with(whole: Path) -> str:
+    """Return the name and id of a process that has a store or a file open, or an empty string."""
+    import psutil
+
+    real_names = {os.path.realpath(part) for part in parts_of(whole)}
+    for process in psutil.process_iter():
+        with suppress(psutil.Error):  # it has ended, or is another user's
+            if any(file.path in real_names for file in process.open_files()):
+                return f"{process.name()} (process {process.pid})"
+    return ""

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
 
+from bookstitch.caching.file_tracer import DATA_READERS, PICTURE_READERS
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import Notebook
 
@@ -34,7 +35,7 @@ WRITING_CODE = re.compile(
 
     | (?P<hidden>
           ^[ \t]*(?:(?:\w+\ *=\ *)?!(?!=)|%(?:rm|cp|mv|sx|system)\b).*
-        | ^[ \t]*%%(?:bash|sh|script)(?s:.*)
+        | ^[ \t]*%%(?:bash|sh|script|perl|ruby|cmd|R)\b(?s:.*)
         | \b(?:system\((?!\))|popen\(|subprocess\b).*
         | (?:,|mode\ ?=)\ *["'](?:[wax][bt]?\+?|rb?\+)["']\ *(?:\)|,\ *\w+=)
         | (?:[Ss]ave|[Ww]rite|export|download|sink_)[\w.]{0,20}\(
@@ -44,9 +45,20 @@ WRITING_CODE = re.compile(
     """,
     re.VERBOSE | re.MULTILINE,
 )
-OPENED_DATABASE = re.compile(
-    r"""\b(?:(?:durable|shelve)\.open|(?:sqlite3|duckdb)\.connect|plyvel\.DB|Rdict)\(\s*(?:Path\()?["'](?!:?memory:)([^"'\n]+)"""
+# One group has the name of a database, a store or a log.
+ADDING_CODE = re.compile(
+    r"""
+      \b(?:(?:durable|shelve)\.open|(?:sqlite3|duckdb)\.connect|plyvel\.DB|Rdict|FileHandler)
+      \(\s*(?:Path\()?["'](?!:?memory:)(?:\w{3,}:)?([^"'\n]+)
+    | \b(?:sqlite|duckdb):///([\w./-]+)
+    | ["']([^"'\n]+)["'](?:\)\.open\(|,\s*|,[^()\n]*\bmode\ ?=\ ?)["']a[bt]?\+?["']\s*[,)]
+    | \bbasicConfig\([^()]*\bfilename\ ?=\ ?["']([^"'\n]+)
+    | ^[ \t]*(?:![^\n]*>>|%%(?:writefile|file)\ +-a)\ *([\w./-]+)
+    """,
+    re.VERBOSE | re.MULTILINE,
 )
+TEST_OF_EXISTENCE = re.compile(r"\b(?:exists|is_?file)\(|(?:\[|test) (?:! )?-[efs] ")
+COMMAND = re.compile(r"\s*(?:(?:\w+ *= *)?!|%)|system|popen|subprocess")  # the start of a hidden write that is a command
 COMMENT_LINE = re.compile(r"^[ \t]*#.*", re.MULTILINE)
 NAMED_STRING = re.compile(r"""^[ \t]*(\w+) *= *(?:[\w.]*Path\()?(["'][^"'\n]+["'])""", re.MULTILINE)
 
@@ -96,13 +108,32 @@ def with_names_spelled_out(demo: Notebook, sources: list[str]) -> list[str]:
 
 
 def may_write(demo: Notebook) -> bool:
-    return writes_in(sources_with_modules(demo)).exist
+    sources = sources_with_modules(demo)
+    return writes_in(sources).exist or any(map(ADDING_CODE.search, sources))
 
 
-def database_names(demo: Notebook) -> set[str]:
-    """Return the names of the databases that a notebook seems to open."""
-    sources = with_names_spelled_out(demo, sources_with_modules(demo))
-    return {os.path.normpath(name) for source in sources for name in OPENED_DATABASE.findall(source)}
+def added_files(demo: Notebook) -> set[Path]:
+    """Return the databases, stores and logs that a notebook seems to open, whether they exist or not."""
+    sources = with_names_spelled_out(demo, [COMMENT_LINE.sub("", source) for source in sources_with_modules(demo)])
+    names = {"".join(groups) for source in sources for groups in ADDING_CODE.findall(source)}
+    if any("shelve" in source for source in sources):  # its engines add a suffix
+        names |= {name + suffix for name in names for suffix in (".dat", ".db")}
+    return {Path(os.path.normpath(demo.path.parent / name)) for name in names}
+
+
+def tests_existence(sources: list[str], file_name: str) -> bool:
+    """Whether some code seems to ask if a file exists, by its name or by a variable that has the name."""
+    code = "\n".join(sources)
+    variables = re.findall(rf"^[ \t]*(\w+) *(?:=|<-).*{re.escape(file_name)}", code, re.MULTILINE)
+    mention = re.compile(rf"\b(?:{'|'.join(map(re.escape, [file_name, *variables]))})\b")
+    return any(TEST_OF_EXISTENCE.search(line) and mention.search(line) for line in code.splitlines())
+
+
+def is_likely_unseen(sources: list[str], writes: Writes) -> bool:
+    """Whether one of the hidden writes is a command, or may be a call of native code. Otherwise it is likely to be Python's."""
+    has_command = any(COMMAND.match(write) for write in writes.hidden)
+    words = set(re.findall(r"\w+", "\n".join(sources))) if writes.hidden else set()
+    return has_command or not words.isdisjoint({*DATA_READERS, *PICTURE_READERS, "pyarrow"})
 
 
 def target_files(demo: Notebook, targets: Iterable[str]) -> set[Path]:

@@ -1,0 +1,149 @@
+"""A rerun shows what a fresh checkout would show, and no version of a notebook's database or log is lost."""
+
+from __future__ import annotations
+
+import shutil
+import sys
+from pathlib import Path
+
+import psutil
+import pytest
+from bookmaker import code
+from lessons import PAUSE, Lessons
+
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform == "win32", reason="needs a POSIX shell and signals")]
+
+# Each way adds WORD to STEM.log.
+WAYS = {
+    "python": "with open('STEM' + '.log', 'a') as log: print('WORD', file=log)",
+    "logging": "import logging\nlogging.basicConfig(filename='STEM.log', format='%(message)s')\nlogging.error('WORD')",
+    "shell": "!echo WORD >> STEM.log",
+    "script": "%%bash\necho WORD | tee -a STEM.log > /dev/null",
+    "unseen": '!awk \'BEGIN {{ print "WORD" >> "STEM" ".log" }}\'',
+}
+SHOW = code("print(*open('shop' + '.log').read().split())")
+
+
+@pytest.fixture
+def course(tmp_path: Path) -> Lessons:
+    return Lessons(tmp_path / "course")
+
+
+def adding(word: str, way: str = "python", stem: str = "shop") -> dict[str, object]:
+    return code(WAYS[way].replace("WORD", word).replace("STEM", stem))
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_rerun_starts_a_log_afresh_and_keeps_every_version(course: Lessons, way: str) -> None:
+    for word in ("one", "two", "three"):
+        course.chapter("lab", adding(word, way), SHOW)
+        course.execute()
+        assert course.printed("lab") == word
+    assert course.execute() == []
+    assert {word for version in course.kept_versions("shop.log") for word in version.split()} == {"one", "two"}
+
+
+@pytest.mark.parametrize("edited", "abc")
+def test_each_chapter_finds_what_only_the_earlier_ones_have_added(course: Lessons, edited: str) -> None:
+    cells = {"a": [adding("a"), SHOW], "b": [SHOW], "c": [adding("c", "shell"), SHOW]}
+    for name in cells:
+        course.chapter(name, *cells[name])
+    course.execute()
+    course.chapter(edited, *cells[edited], code("edited = True"))
+    course.execute(only=[f"{edited}.ipynb"])
+    course.execute()
+    assert list(map(course.printed, cells)) == ["a", "a", "a c"]
+    assert course.read("shop.log") == "a\nc\n"
+    assert course.execute() == []
+
+
+@pytest.mark.parametrize(("old_name", "is_edited"), [("a", False), ("a", True), ("c", True)])
+def test_renamed_writer_does_not_continue_its_own_data(course: Lessons, old_name: str, is_edited: bool) -> None:
+    for name in "ac":
+        course.chapter(name, adding(name), SHOW)
+    course.execute()
+    (course.root / f"{old_name}.ipynb").unlink()
+    course.chapter("b", adding(old_name), SHOW, *([code("edited = True")] if is_edited else []))
+    course.execute()
+    assert course.read("shop.log") == "a\nc\n"
+    assert course.printed("b") == ("a" if old_name == "a" else "a c")
+    assert course.execute() == []
+
+
+@pytest.mark.parametrize("reason", ["committed", "edited", "its maker is gone"])
+def test_file_that_has_become_data_stays_as_it_is(course: Lessons, reason: str) -> None:
+    course.chapter("a", adding("a"))
+    course.chapter("b", SHOW)
+    course.execute()
+    if reason == "committed":
+        course.commit("shop.log")
+    elif reason == "edited":
+        course.write("shop.log", "a\n")
+    else:
+        (course.root / "a.ipynb").unlink()
+    course.chapter("b", adding("b"), SHOW)
+    for _ in range(2):
+        course.execute(force=True)
+        assert course.printed("b") == ("a b" if reason == "its maker is gone" else "a a b")
+        assert course.read("shop.log") == "a\n"
+
+
+def test_open_file_is_not_moved_and_its_notebook_runs_again_once_it_is_closed(
+    course: Lessons, capsys: pytest.CaptureFixture[str]
+) -> None:
+    course.chapter("lab", adding("a"), SHOW)
+    course.execute()
+    with (course.root / "shop.log").open() as log:
+        course.execute(force=True)
+        assert log.read() == "a\na\n"
+        assert course.execute() == []
+    assert f"(process {psutil.Process().pid}), and build again" in capsys.readouterr().err
+    course.execute()
+    assert course.printed("lab") == "a"
+
+
+def test_caches_stay_and_a_guarded_log_does_not(course: Lessons) -> None:
+    caches = """import os, sqlite3
+path = 'pages.csv'
+if not os.path.exists(path):
+    with open(path, 'a') as file: print(os.urandom(4).hex(), file=file)
+for name in ('http_cache.db', '.state/answers.db'):
+    database = sqlite3.connect(name, isolation_level=None)
+    database.execute('create table if not exists answers as select random()')
+    print(database.execute('select * from answers').fetchall(), open(path).read())"""
+    course.write(".state/.keep", "")
+    course.chapter("a", code(caches))
+    course.chapter(
+        "b", code("import os\nif not os.path.exists('shop.log'): print('header', file=open('shop.log', 'w'))"), adding("b"), SHOW
+    )
+    course.execute()
+    first_text = course.printed("a")
+    for _ in range(2):
+        course.execute(force=True)
+        assert course.printed("a") == first_text
+        assert course.printed("b") == "header b"
+
+
+def test_log_of_a_killed_build_is_not_continued(course: Lessons) -> None:
+    course.chapter("lab", adding("half"), code(WAYS["logging"].replace("STEM", "last") + PAUSE))
+    with course.paused_process() as (process, kernel_id):
+        kernel = psutil.Process(kernel_id)
+        kernel.suspend()  # or it might notice the loss of its parent, and end first
+        process.kill()
+        process.wait()
+        kernel.kill()
+        while kernel.is_running() and kernel.status() != psutil.STATUS_ZOMBIE:
+            pass
+    shutil.rmtree(course.root / "_build")
+    course.chapter("lab", adding("whole"), adding("whole", stem="last"), SHOW)
+    course.execute()
+    assert course.printed("lab") == "whole"
+    assert course.read("last.log") == "whole\n"
+
+
+def test_second_demo_does_not_continue_the_firsts_log(course: Lessons) -> None:
+    for name in ("01-first", "02-second"):
+        course.notebook(name, adding(name, "logging"), SHOW)
+    course.execute()
+    assert course.read("demos/shop.log") == "02-second\n"
+    assert course.execute() == []
