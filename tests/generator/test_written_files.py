@@ -366,6 +366,15 @@ def test_saved_notebook_has_made_the_files_that_its_writes_spell_out(course: Les
     assert bool(record.files_written(course.settings, course.result("lab"))) == is_made
 
 
+def test_edited_reader_of_a_computed_name_gets_what_an_earlier_chapter_writes_there(course: Lessons) -> None:
+    course.write("mid.csv", "by hand")
+    course.chapter("a", code("with open('mid.csv', 'w') as file: file.write('cleaned')"))
+    for cells in ([], [code("edited = True")]):
+        course.chapter("b", code("print(open('mid' + '.csv').read())"), *cells)
+        course.execute()
+        assert course.printed("b") == "cleaned"
+
+
 def test_reader_of_a_file_that_is_put_back_follows_its_writers_data(course: Lessons) -> None:
     course.write("raw.csv", "1")
     course.write("mid.csv", "1")

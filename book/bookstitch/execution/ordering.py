@@ -82,6 +82,7 @@ def names_overwritten_by(settings: Settings, result: Result) -> set[str]:
 
 def names_used_by(settings: Settings, result: Result) -> set[str]:
     paths = named_files.in_code(result.demo.path.parent, (cell["source"] for cell in result.demo.code_cells))
+    paths += added_files(result.demo)
     return {*map(settings.name, paths), *store.read(record_path_of(settings, result)).get("inputs", ())}
 
 

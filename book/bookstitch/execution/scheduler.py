@@ -298,9 +298,8 @@ class Execution:
         Otherwise two notebooks that write data would make each other stale for ever.
         """
         if self.may_have_written_files:
-            ordering.refresh_group_fingerprints(
-                self.settings, [result for result in results if self.is_selected(result) and not result.why_cannot_run]
-            )
+            current_results = [result for result in results if self.is_selected(result) or self.run_counts[result.demo.key]]
+            ordering.refresh_group_fingerprints(self.settings, [result for result in current_results if not result.why_cannot_run])
 
     def run_demos(self, demos: list[Result]) -> None:
         while not self.problems_by_key:
@@ -410,6 +409,8 @@ class Execution:
         """Return what has to run, in order, because a chapter did not find the files that earlier chapters write."""
         cause = self.failure_cause(result) if self.run_counts[result.demo.key] else ""
         writers = ordering.writers_of_missing_file(cause, self.not_yet_run(earlier_chapters))
+        if self.run_counts[result.demo.key] == 1 and self.first_prerequisite([result]):  # its code computes that file's name
+            return [Run(result, "it uses a file that an earlier chapter changes")]
         if not writers:
             return self.due_runs([result])
         writer_runs = [Run(writer, f"{result.demo.key} needs a file that it writes") for writer in writers]

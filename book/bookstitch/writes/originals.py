@@ -97,10 +97,12 @@ class Originals:
 
     def originals_of_store(self, versions: dict[Path, Version], notebook: Key) -> dict[Path, Version]:
         """Return `original_of` for each file of a store. Once the author has changed one of them, they are all hers."""
+        # SQLite makes its shared memory anew, and a mere reader leaves that and an empty log.
+        versions = {path: None if path.name.endswith("-shm") else version for path, version in versions.items()}
         is_left_by_runs = all(
             self.change_that_left(path, version, notebook) or self.product_at(path, version)
             for path, version in versions.items()
-            if version and version[0] and not path.name.endswith("-shm")  # a mere reader makes those
+            if version and version[0]
         )
         if not is_left_by_runs:
             return versions
@@ -171,7 +173,7 @@ class Originals:
 
     def files_edited_before_a_change(self) -> set[Path]:
         """Return the files that the author has saved since the first run began, and that a run has changed after that."""
-        undone_changes = [change for change in self.changes() if change.is_undone]
+        undone_changes = [change for change in self.changes() if change.is_undone and change.original]
         return {change.path for change in undone_changes if self.first_versions.get(change.path) not in (None, change.original)}
 
     def unedited_files_by_notebook(self) -> dict[Key, set[Path]]:

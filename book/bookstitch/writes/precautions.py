@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from bookstitch.caching.file_tracer import NoCopyError
+from bookstitch.caching.file_tracer import NoCopyError, version_of
 from bookstitch.caching.traces import Version
 from bookstitch.writes import stores, writing_code
 from bookstitch.writes.restore import is_page
@@ -31,9 +31,10 @@ def take(watch: RunWatch) -> None:
     authors_versions = {
         path: version for path, version in watch.versions_before.items() if version and not originals.product_at(path, version)
     }
-    store_files = {path for path in watch.named_files if stores.store_of(path, {})} if watch.writes.exist else set()
+    named_stores = {stores.store_of(path, {}) for path in watch.named_files} if watch.writes.exist else set()
+    store_files = {part for named_store in named_stores if named_store for part in stores.parts_of(named_store)}
     certain_files = (watch.targets & authors_versions.keys()) | store_files
-    originals.copy_in_advance({path: watch.versions_before[path] for path in certain_files}, are_at_risk=True)
+    originals.copy_in_advance({path: version_of(path) for path in certain_files}, are_at_risk=True)
 
     def copy_smallest(paths: Iterable[Path], bytes_max: int, *, are_at_risk: bool) -> set[Path]:
         bytes_max = min(bytes_max, shutil.disk_usage(watch.settings.root).free // 2)

@@ -8,8 +8,8 @@ unseen change to one of the author's files counts as the run's only if the file 
 - a command that may write was given the file, or
 - the code names the file and has a write that may hit any file, and the run did go where the tracer is blind.
 
-A file stops being a suspect if it changes during a cell that cannot have written it. Every change to one of the `stores` that the
-run has used is the run's.
+A file stops being a suspect if it changes during a cell that cannot have written it. If the run has written to one of the
+`stores`, every change there is the run's.
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ from bookstitch.writes.originals import Originals, versions_in_book
 from bookstitch.writes.restore import Change, is_page
 
 LARGE_PRODUCT_BYTES = 100_000_000  # the tracer does not copy a larger file that a run has made, such as a model
+NATIVE_ENGINE = re.compile(r"\b(?:plyvel|rocksdict)\b")
 WORD = re.compile(r"[\w./*-]+")
 
 
@@ -242,12 +243,23 @@ class RunWatch:
         backup = has_grown and backups.pending(self.settings).get((path, change.before))
         return bool(backup and backup.is_prefix_of_file())
 
+    def has_written_store(self, paths: set[Path]) -> bool:
+        """Whether the files of a store have changed, and not by the author while the run only read them."""
+        changed_paths = {path for path in paths if version_of(path) != self.earlier_versions.get(path)}
+        if not changed_paths:
+            return False
+        old_paths = set(filter(self.earlier_versions.get, paths))
+        if not old_paths or not paths.isdisjoint(self.trace.first_writes):
+            return True
+        has_native_engine = any(NATIVE_ENGINE.search(source) for source in self.sources)
+        return has_native_engine or any(map(self.has_written_unseen, changed_paths & old_paths))
+
     def find_stores(self) -> None:
         used_paths = {*self.trace.first_reads, *self.trace.first_writes, *self.named_files}
         self.used_stores = set(filter(None, (stores.store_of(path, self.earlier_versions) for path in used_paths)))
         for used_store in self.used_stores:
             paths = stores.engine_files(used_store, self.earlier_versions).union(stores.parts_of(used_store))
-            if all(version_of(path) == self.earlier_versions.get(path) for path in paths):
+            if not self.has_written_store(paths):
                 continue
             self.store_files |= paths
             if any(version_of(path) == self.earlier_versions.get(path) for path in stores.first_files(used_store)):
