@@ -9,6 +9,9 @@ from queue import Empty
 import pytest
 from bookmaker import code
 from bookstitch.kernels.output_limit import LimitedClient
+from bookstitch.notebooks.results import with_outputs
+from bookstitch.problems import BookError
+from bookstitch.stitching.outputs import visible_outputs
 from jupyter_client.channels import AsyncZMQSocketChannel
 from lessons import Lessons
 from sphinxbook import new_project
@@ -47,6 +50,7 @@ reply = handlers["kernel_info_request"]
 handlers["kernel_info_request"] = lambda *arguments: sys.stdout.flush() or reply(*arguments)
 """
 JOB = "jobs.put_nowait(6 * 7)\nawait jobs.join()"
+RESUME = "go.set()\nawait task"
 FINALIZER_THAT_LOGS = """import logging
 logging.basicConfig(format="%(message)s")
 with logging.root.handlers[0].lock:  # as within any call of the log
@@ -129,13 +133,79 @@ def test_run_ends_although_a_thread_floods_the_build_after_the_last_cell(course:
     assert course.printed("walk") == "started"
 
 
-def test_late_output_is_named_once_and_never_shown(course: Lessons, capsys: pytest.CaptureFixture[str]) -> None:
-    course.chapter("queue", code("print('ready')"), code(WORKER), code(JOB), code(JOB))
+def outputs_by_cell(course: Lessons, name: str) -> list[list[str]]:
+    cells = with_outputs(course.settings, course.result(name)).cells
+    return [[(output.get("text") or output.data["text/plain"]).strip() for output in visible_outputs(cell)] for cell in cells]
+
+
+def test_late_output_joins_its_cell_until_a_hidden_cell_begins(course: Lessons, capsys: pytest.CaptureFixture[str]) -> None:
+    secret_job = code(JOB.replace("6 * 7", "'secret'"), "remove-output")
+    course.chapter("queue", code("1", "remove-cell"), code(WORKER), code(JOB + "\nprint('done')"), code(JOB), secret_job, code(JOB))
     course.execute()
-    assert course.printed("queue") == "ready"
+    assert outputs_by_cell(course, "queue") == [["1"], ["served 42\nserved 42"], ["done"], [], [], []]
     [note] = capsys.readouterr().err.splitlines()[1:]
     assert note.startswith("queue.ipynb: cell 2: the page lacks")
-    assert "42" not in note
+
+
+@pytest.mark.parametrize(
+    "job",
+    [
+        code(f"### BEGIN SOLUTION\n{JOB}\n### END SOLUTION"),
+        code(JOB, "remove_stdout"),
+        code(JOB) | {"metadata": {"mystnb": {"remove_code_outputs": True}}},
+        code(JOB) | {"metadata": {"nbsphinx": "hidden"}},
+    ],
+    ids=["solution", "stream", "mystnb", "nbsphinx"],
+)
+def test_late_answer_to_an_unpublished_cell_is_named_and_not_shown(
+    course: Lessons, capsys: pytest.CaptureFixture[str], job: dict
+) -> None:
+    course.chapter("queue", code(WORKER), job)
+    course.execute()
+    assert course.printed("queue") == ""
+    assert "queue.ipynb: cell 1: the page lacks" in capsys.readouterr().err
+
+
+def later(*lines: str) -> dict:
+    """Return a cell whose task runs these lines during the cell that has `RESUME`."""
+    body = "".join(f"    {line}\n" for line in ["await go.wait()", *lines])
+    return code(f"import asyncio\ngo = asyncio.Event()\nasync def work():\n{body}task = asyncio.create_task(work())")
+
+
+def test_task_clears_and_updates_only_its_own_outputs(course: Lessons) -> None:
+    task = later("print('old')", "clear_output(wait=True)", "display(1, display_id=True).update(2)", "clear_output(wait=True)")
+    course.chapter("frames", code("from IPython.display import clear_output"), task, code(f"display(3)\n{RESUME}\ndisplay(4)"))
+    course.execute()
+    assert outputs_by_cell(course, "frames") == [[], ["2"], ["3", "4"]]
+
+
+def test_late_traceback_is_shown_and_fails_no_cell(course: Lessons) -> None:
+    course.chapter("fault", later("try: 1 / 0", "except Exception: get_ipython().showtraceback()"), code(RESUME))
+    course.execute()
+    assert "ZeroDivisionError" in outputs_by_cell(course, "fault")[0][0]
+
+
+def test_tasks_print_into_their_output_widgets(course: Lessons) -> None:
+    task = later("with first: print(6 * 7)", "first.__enter__(), second.__enter__(), first.__exit__(None, None, None)")
+    course.chapter("areas", code("from ipywidgets import Output\nfirst, second = Output(), Output()"), task, code(RESUME))
+    course.execute()
+    assert course.printed("areas") == ""
+    assert '"text": "42\\n"' in course.result("areas").path.read_text("utf8")
+
+
+def test_late_output_is_checked_for_leaks(course: Lessons) -> None:
+    course.options = {"leaks": ["/served 42/"]}
+    course.chapter("queue", code(WORKER), code(JOB))
+    with pytest.raises(BookError, match="cell 1: output shows text that matches"):
+        course.execute()
+
+
+def test_late_output_ends_at_the_limit_of_its_own_cell(course: Lessons, capsys: pytest.CaptureFixture[str]) -> None:
+    task = later("for step in range(100): display(step)")
+    course.chapter("flood", task, code(f"display(-1)\n{RESUME}\ndisplay(-2)"), bookstitch={"output_limit": 0.001})
+    course.execute()
+    assert outputs_by_cell(course, "flood") == [["0", "1", "2", "3", "4"], ["-1", "-2"]]
+    assert "flood.ipynb: cell 1: the page lacks" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(

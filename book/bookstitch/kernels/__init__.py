@@ -2,5 +2,5 @@
 
 `environment` finds the course's own Python, and `kernel` starts a kernel there. Inside that kernel, `kernel_launcher` traces the
 cells' files, and `kernel_plots` describes their plots. `output_limit` stops a cell that prints too much, and
-`late_output` names one that prints after its end.
+`late_output` adds what a cell prints after its end.
 """

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Any
 
 from papermill.engines import Engine
@@ -21,21 +22,29 @@ class TooMuchOutput(Exception):
 
 
 class LimitedClient(LateOutputClient):
-    """Counts the output of the running cell."""
+    """Counts the output of each cell. A cell that has ended cannot be stopped, so it only gets no more output."""
 
     limit_mb: float = DEFAULT_LIMIT_MB
-    char_count = 0
     is_over_limit = False
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self.chars_by_cell: Counter[int] = Counter()
 
     def output(self, outs: list[Any], msg: dict[str, Any], display_id: str | None, cell_index: int) -> Any:
         if not outs or self.clear_before_next_output:  # a new cell, or the next frame of an animation
-            self.char_count = 0
+            self.chars_by_cell[cell_index] = 0
         content = msg["content"]
         rich_chars = sum(len(str(value)) for value in content.get("data", {}).values())
         text = content.get("text", "")
-        self.char_count += max(len(text), text.count("\n") * LINE_CHARS_MIN, rich_chars // RICH_OUTPUT_FACTOR, OUTPUT_CHARS_MIN)
-        if self.char_count <= self.limit_mb * 1_000_000:
+        char_count = max(len(text), text.count("\n") * LINE_CHARS_MIN, rich_chars // RICH_OUTPUT_FACTOR, OUTPUT_CHARS_MIN)
+        self.chars_by_cell[cell_index] += char_count
+        if self.chars_by_cell[cell_index] <= self.limit_mb * 1_000_000:
             return super().output(outs, msg, display_id, cell_index)
+        if (run := self.run_of(msg)) and run.has_ended:
+            run.takes_late_output = False
+            run.has_lost_output = True
+            return None
         self.is_over_limit = True
         outs.clear()
         if self.km.process_group:  # nbclient notices an exception here only once the cell has ended
