@@ -8,7 +8,10 @@ import pytest
 from bookmaker import code, markdown, marker
 from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
+from bookstitch.execution.cache_keys import demo_digest
+from bookstitch.publishing.notebook_links import as_ipynb
 from coursemaker import Course
+from lessons import Lessons
 from sitefiles import files_with
 from sphinxbook import new_project
 
@@ -30,6 +33,7 @@ REMOVED = {
     "nbsphinx": [defaults(nbsphinx="hidden")],
     "nbgrader": [code("### BEGIN HIDDEN TESTS\naccount = ''\n### END HIDDEN TESTS", "parameters")],
     "earlier-run": [defaults(), code("account = 'old'", "injected-parameters", "remove-cell")],
+    "second-cell": [code("year = 2024", "parameters"), defaults("remove-cell")],
 }
 FOLDED = {
     "hide-cell": [defaults("hide-cell")],
@@ -78,6 +82,43 @@ def test_a_parameter_that_the_slides_skip_is_on_no_slide(course):
     course.build("-W")
     cell_start = course.body("talk").select_one(INJECTED).find_previous(class_="bookstitch-cell-start")
     assert "data-slide" not in cell_start.attrs
+
+
+@pytest.mark.slow
+def test_parameters_follow_each_tagged_cell_and_replace_only_the_values_that_they_name(tmp_path):
+    course = Lessons(tmp_path, options={"parameters": {"size": 7}})
+    earlier_run = code("year = 2024; size = 2", "injected-parameters") | {"id": "cell-parameters-1"}
+    show = code("print(year, size)")
+    course.chapter(
+        "report", code("year = size = 1", "parameters"), earlier_run, show, code("size = 3", "parameters"), show, minor=5
+    )
+    course.execute()
+    assert course.printed("report") == "2024 7\n2024 7"
+    cells = as_ipynb(course.settings, course.result("report"))["cells"]
+    assert len({cell["id"] for cell in cells}) == len(cells) == 7
+
+
+@pytest.mark.slow
+def test_the_cell_of_an_earlier_run_is_hidden_with_the_cell_that_it_overrides(course):
+    add_chapters(course, {"report": [defaults("remove-cell"), code("account = 'okapi'", "injected-parameters")]})
+    course.build("-W")
+    assert "okapi" not in course.html("report")
+
+
+@pytest.mark.parametrize(
+    ("tags", "parameters", "is_kept"),
+    [
+        (["parameters"], {"size": 7}, True),
+        (["parameters", "injected-parameters"], {}, True),
+        (["parameters", "parameters"], {"size": 7}, False),
+        (["injected-parameters"], {"size": 7}, False),
+    ],
+)
+def test_a_committed_result_keeps_its_name_only_if_papermill_would_run_the_same_cells(tmp_path, tags, parameters, is_kept):
+    course = Lessons(tmp_path, options={"parameters": parameters})
+    course.chapter("report", *(code("size = 1", tag) for tag in tags))
+    name_in_last_release = digest("", None, [("size = 1", [tag]) for tag in tags])
+    assert (demo_digest(course.result("report").demo, "") == name_in_last_release) == is_kept
 
 
 @pytest.mark.slow

@@ -16,6 +16,7 @@ from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
 from bookstitch.execution import inputs
 from bookstitch.notebooks.discovery import Notebook
+from bookstitch.notebooks.parameters import is_injected, sets_parameters
 
 
 def common_digests(settings: Settings) -> list[str]:
@@ -41,4 +42,7 @@ def demo_digest(demo: Notebook, common_digest: str, kernel: object = None, *, co
     """The hash of one notebook. The results of version 0.5 and earlier count the empty cells, which Shift-Enter leaves behind."""
     sources_and_tags = [(cell["source"], cell.get("metadata", {}).get("tags", [])) for cell in demo.code_cells]
     counted_cells = [(source, tags) for source, tags in sources_and_tags if source.strip() or tags or counts_empty_cells]
+    tagged_cells = list(filter(sets_parameters, demo.content["cells"])) if demo.gets_parameters else []
+    if len(tagged_cells) > 1 or any(map(is_injected, tagged_cells)):  # committed results without this part ran other cells
+        return digest(common_digest, kernel, counted_cells, [cell["source"] for cell in tagged_cells])
     return digest(common_digest, kernel, counted_cells)

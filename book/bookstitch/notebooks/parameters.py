@@ -1,36 +1,61 @@
-"""Gives a notebook the values of `bookstitch_parameters`, in a cell that is hidden as the cell that it overrides is."""
+"""Gives a notebook the values of `bookstitch_parameters`, in cells that are hidden as the cells that they override are."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from itertools import count
 from typing import Any
+
+from nbformat.v4 import new_code_cell
 
 from bookstitch.assignments.public_version import public_version
 from bookstitch.prose.jupyter_cells import is_folded
 
-INJECTED = "injected-parameters"  # papermill's tag for its cell, which replaces a cell that an earlier run has left
+INJECTED = "injected-parameters"  # papermill's tag for the cell that it adds
 TAGS_THAT_HIDE_CODE = ("remove-cell", "remove-input", "hide-cell", "hide-input")
 NOT_ON_SLIDES = ({"slide_type": "skip"}, {"slide_type": "notes"})
 
 
 def with_parameters(notebook: Any, parameters: Mapping[str, Any], kernel_name: str, language: str) -> Any:
-    """Return the notebook with a cell that sets the parameters. A page shows that cell only if it overrides a visible one."""
-    from papermill.parameterize import parameterize_notebook
+    """Return the notebook with the parameters set after each tagged cell. A page shows them only if all those cells are visible.
 
-    overridden_cells = [cell for cell in notebook.cells if {"parameters", INJECTED}.intersection(cell.metadata.tags)]
+    papermill itself would override only the first tagged cell, and would drop the cell of an earlier run with all its values.
+    """
+    from papermill.translators import translate_parameters
+
+    overridden_cells = list(filter(sets_parameters, notebook.cells))
     students_sources = {cell.source for cell in public_version(notebook).cells}
     is_hidden_by_grader = any(cell.source not in students_sources for cell in overridden_cells)
     if is_hidden_by_grader or not overridden_cells:
         tags = {"remove-cell"}
     else:
         tags = {tag for cell in overridden_cells for tag in hiding_tags(cell)}
+    is_off_slides = any(cell.metadata.get("slideshow") in NOT_ON_SLIDES for cell in overridden_cells)
 
-    notebook = parameterize_notebook(notebook, dict(parameters), kernel_name=kernel_name, language=language)
-    injected_cell = next(cell for cell in notebook.cells if INJECTED in cell.metadata.tags)
-    injected_cell.metadata.tags += sorted(tags)
-    if any(cell.metadata.get("slideshow") in NOT_ON_SLIDES for cell in overridden_cells):
-        injected_cell.metadata.slideshow = {"slide_type": "skip"}
+    source = translate_parameters(kernel_name, language, dict(parameters), "Parameters")
+    used_ids = {cell.id for cell in notebook.cells}  # the notebook may be a download, with such cells
+    free_ids = (cell_id for number in count(1) if (cell_id := f"cell-parameters-{number}") not in used_ids)
+    for position in reversed(positions_for_parameters(notebook.cells)):
+        notebook.cells.insert(position, new_code_cell(source, id=next(free_ids), metadata={"tags": [INJECTED]}))
+    for cell in filter(is_injected, notebook.cells):
+        cell.metadata.tags = [*cell.metadata.tags, *sorted(tags.difference(cell.metadata.tags))]
+        if is_off_slides:
+            cell.metadata.slideshow = {"slide_type": "skip"}
     return notebook
+
+
+def is_injected(cell: Any) -> bool:
+    return INJECTED in cell.get("metadata", {}).get("tags", ())
+
+
+def sets_parameters(cell: Any) -> bool:
+    return "parameters" in cell.get("metadata", {}).get("tags", ()) or is_injected(cell)
+
+
+def positions_for_parameters(cells: list[Any]) -> list[int]:
+    """Return the index after each tagged cell, or else 0. A cell of an earlier run computes nothing, so none goes before it."""
+    positions = [position for position, cell in enumerate(cells, 1) if sets_parameters(cell)]
+    return [position for position in positions if position == len(cells) or not is_injected(cells[position])] or [0]
 
 
 def hiding_tags(cell: Any) -> set[str]:
