@@ -23,6 +23,7 @@ from bookmaker import Book, code, markdown, marker, printed, ran
 from bookstitch.adoption.course import adopt
 from bookstitch.rendering import links
 from bookstitch.sphinx_engine import commands, extension
+from coursemaker import Course
 from sitefiles import site_files
 from sphinxbook import new_project
 
@@ -358,3 +359,105 @@ def test_an_incremental_build_equals_a_clean_one_after_any_edits(new_author, tmp
             clean_root = shutil.copytree(root, tmp_path / f"clean-{count}", ignore=shutil.ignore_patterns("_build"))
             assert site | UNSTABLE_FILES == build_site(clean_root) | UNSTABLE_FILES, last_edit
             assert result_names(root) == result_names(clean_root), last_edit
+
+
+def listing(label):
+    return f"({label})=\n" + directive("{code-block} text", ":caption: Code\n\nx")
+
+
+TEXTBOOK_CONF = """
+extensions += ["sphinx_proof", "sphinx_exercise", "sphinxcontrib.bibtex"]
+bibtex_bibfiles = ["books.bib"]
+myst_enable_extensions = ["amsmath", "dollarmath"]
+numfig = True
+numfig_secnum_depth = 0
+html_theme = "sphinx_book_theme"
+"""
+QUOTED_PAGE = [
+    "# One",
+    "(intro)=\n## Intro",
+    "(proofs)=\n## Proofs",
+    "$$ a = 1 $$ (eq-a)",
+    r"\begin{equation} b = 2 \end{equation}",  # MyST draws its label at random
+    directive("{table} Costs", ":name: costs\n| x |\n|---|\n| 1 |"),
+    directive("{figure} dot.svg", ":name: dot\nA dot"),
+    listing("first"),
+    listing("second"),
+    directive("{prf:theorem}", ":label: big\nTrue."),
+    directive("{prf:theorem}", ":label: small\nTrue."),
+    directive("{exercise} Count", ":label: task\nCount."),
+    "Prose {cite}`knuth`.",
+    directive("{bibliography}", ":style: plain"),
+]
+QUOTES = {
+    "section": "{numref}`proofs`",
+    "equation": "{eq}`eq-a`",
+    "table": "{numref}`{name}, {number} <costs>`",
+    "figure": "{numref}`dot`",
+    "listing": "{numref}`second`",
+    "theorem": "{prf:ref}`small`",
+    "solution": directive("{solution} task", "Three."),
+    "citation": "{cite}`knuth`",
+    "value": "{glue:text}`values.ipynb::steps:d`",
+}
+"""Each has a page of its own, so that no edit has it written for the sake of another."""
+
+GLUE = "from myst_nb import glue\nglue('steps', int(open('steps.txt').read()), display=False)"
+EDITS_OF_QUOTED_THINGS = [
+    ("section", "one.md", "(intro)=\n## Intro\n\n(proofs)=\n## Proofs", "(proofs)=\n## Proofs\n\n(intro)=\n## Intro"),
+    ("equation", "one.md", "$$ a", "$$ z = 0 $$ (eq-z)\n\n$$ a"),
+    ("table", "one.md", "Costs", "Prices"),
+    ("figure", "index.md", "# Course", "# Course\n\n" + directive("{figure} dot.svg", "Another")),
+    ("listing", "one.md", f"{listing('first')}\n\n{listing('second')}", f"{listing('second')}\n\n{listing('first')}"),
+    ("theorem", "one.md", "theorem}\n:label: big", "lemma}\n:label: big"),
+    ("solution", "one.md", "{exercise} Count", "{exercise} Add"),
+    ("citation", "one.md", ":style: plain", ":style: alpha"),
+    ("value", "steps.txt", "41", "42"),
+    ("value", "values.ipynb", "glue('steps',", "dict(steps="),
+    ("section", "index.md", ":numbered:\n", ""),
+]
+"""The page that must change, the edited file, and its old and new text."""
+
+
+@pytest.fixture
+def textbook(tmp_path):
+    for package in ("sphinx_proof", "sphinx_exercise"):
+        pytest.importorskip(package)
+    course = Course(tmp_path / "course")
+    course.configure(TEXTBOOK_CONF)
+    course.write("books.bib", "@misc{knuth, author={Don Knuth}, title={Art}, year={1968}}")
+    course.write("dot.svg", svg("dot"))
+    course.write("steps.txt", "41")
+    course.page("one", "\n\n".join(QUOTED_PAGE))
+    course.chapter("values", markdown("# Values"), code(GLUE))
+    for name, quote in QUOTES.items():
+        course.page(name, f"# Quote\n\n{quote}")
+    course.toc(":numbered:", "one", "values", *QUOTES)
+    course.build("-W")
+    return course
+
+
+def replace_text(book, file_name, old_text, new_text):
+    book.write(file_name, (book.root / file_name).read_text("utf8").replace(old_text, new_text))
+
+
+def test_numbers_and_values_from_other_pages_follow_an_edit(textbook, tmp_path):
+    for name, *edit in EDITS_OF_QUOTED_THINGS:
+        old_text = textbook.body(name).get_text()
+        replace_text(textbook, *edit)
+        textbook.build()
+        assert textbook.body(name).get_text() != old_text, edit
+    clean_book = Course(shutil.copytree(textbook.root, tmp_path / "clean", ignore=shutil.ignore_patterns("_build")))
+    clean_book.build()
+    for name in QUOTES:  # the links to the extensions' style sheets, in the head, have no checksum in a first build
+        assert textbook.html(name).partition("<body")[2] == clean_book.html(name).partition("<body")[2]
+
+
+def test_a_prose_edit_writes_no_page_that_quotes_its_numbers(textbook):
+    pages = [textbook.root / f"_build/html/{name}.html" for name in QUOTES]
+    old_times = [page.stat().st_mtime_ns for page in pages]
+    replace_text(textbook, "one.md", "# One\n", "# One\n\nMore prose.\n")
+    replace_text(textbook, "values.ipynb", "# Values", r"# Values\n\nMore prose.")
+    textbook.build()
+    assert "More prose." in textbook.html("one")
+    assert [page.stat().st_mtime_ns for page in pages] == old_times

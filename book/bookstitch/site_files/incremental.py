@@ -12,6 +12,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from docutils import nodes
+from myst_nb.ext.glue.utils import PendingGlueReference
 from sphinx import addnodes
 from sphinx.application import Sphinx
 
@@ -22,7 +23,7 @@ from bookstitch.publishing.edition import edition_text
 from bookstitch.rendering.directive_cache import stale_pages
 from bookstitch.rendering.gallery import own_pages
 from bookstitch.rendering.links import PENDING_ANCHOR
-from bookstitch.site_files import linked_files
+from bookstitch.site_files import linked_files, quoted
 from bookstitch.stitching.build_state import build_of, page_of
 
 
@@ -70,38 +71,35 @@ def on_read(app: Any, doctree: nodes.document) -> None:
         path = Path(os.path.normpath(build.settings.root / name))
         page.file_stamps[path] = build.stamps_before_reading.get(path) or file_stamp(path)
     for node in doctree.findall(nodes.Element):
+        page.first_ids |= {other_id: node["ids"][0] for other_id in node["ids"][1:]}
         if isinstance(node, addnodes.toctree):
             page.lists_headings |= not (node.get("hidden") or node.get("titlesonly") or node.get("maxdepth") == 1)
         elif isinstance(node, addnodes.pending_xref) and (node.get("refdomain") != "doc" or node.get("reftargetid")):
             page.link_targets.add(node["reftarget"])
+        elif isinstance(node, PendingGlueReference):
+            page.glue_keys.add((node.refdoc, node.key))
         elif isinstance(node, nodes.raw):
             page.link_targets.update(unquote(docname) for docname, _ in PENDING_ANCHOR.findall(node.astext()))
 
 
 def page_stamps(app: Any) -> dict[str, str]:
-    """Return a hash of all that each page is written from: its own tree, the menu, and the headings that it lists or links to."""
+    """Return a hash of all that each page is written from: its own tree and numbers, the menu, and what it shows of other pages."""
     env = app.env
     headings = {docname: digest(env.tocs[docname].pformat(), page.anchors) for docname, page in env.bookstitch.items()}
-    labels = env.domaindata["std"]["labels"]
     menu = headings if menu_has_subheadings(app.config) else {docname: menu_entry(env, docname) for docname in headings}
     # A label's title is left out here, because only the pages that refer to it show it.
     targets = [str((name, *place)) for domain in env.domaindata for name, _title, *place in env.get_domain(domain).get_objects()]
-    shared_digest = digest(sorted(targets), menu, citations(env))
+    shared_digest = digest(sorted(targets), menu, quoted.citations(env), quoted.theorems(env), quoted.exercises(env))
+    glued_values = quoted.glued_values(env)
     stamps = {}
     for docname, page in env.bookstitch.items():
         page.doctree_time = doctree_time(app, docname)
-        linked_headings = [(headings.get(target), labels.get(target.lower())) for target in sorted(page.link_targets)]
+        own_parts = (page.doctree_time, env.toc_secnumbers.get(docname), env.toc_fignumbers.get(docname), page.failed_trials)
+        links = [(headings.get(target), quoted.link_text(env, target)) for target in sorted(page.link_targets)]
+        values = [glued_values[glue_key] for glue_key in sorted(page.glue_keys)]
         listed_headings = headings if page.lists_headings else None
-        stamps[docname] = digest(page.doctree_time, shared_digest, linked_headings, listed_headings, page.failed_trials)
+        stamps[docname] = digest(own_parts, shared_digest, links, values, listed_headings)
     return stamps
-
-
-def citations(env: Any) -> list[str]:
-    """Return what sphinxcontrib-bibtex makes its bibliographies and labels from. Its domain lists no targets."""
-    records = env.domaindata.get("cite", {})
-    if "bibdata" not in records:  # another extension may have a domain of that name
-        return []
-    return sorted(map(str, [*records["citation_refs"], *records["bibliographies"], *records["bibdata"].bibfiles.items()]))
 
 
 def menu_has_subheadings(config: Any) -> bool:

@@ -60,7 +60,8 @@ class SiteUpdate:
         self.is_site = app.builder.name in SITE_BUILDERS
         self.record = SiteRecord.load(self.settings, self.site) or SiteRecord(other_files=self.files_of_unrecorded_site())
         self.layout = self.layout_digest()
-        self.page_stamps = incremental.page_stamps(app)
+        self.old_page_stamps: dict[str, str] = {}  # of the pages that are still in the site
+        self.page_stamps: dict[str, str] = {}
         self.stamps_before: dict[str, str] = {}  # of the site's files, before any page is written
 
     def layout_digest(self) -> str:
@@ -70,33 +71,39 @@ class SiteUpdate:
         sources = sorted(str(app.env.doc2path(docname)) for docname in app.env.all_docs)
         return digest(app.builder.name, html_options, app.env.bookstitch_epoch, sources, static_files)
 
-    def begin(self, assets: Iterable[Path]) -> list[str]:
-        """Delete what has left the site, and return the pages to write. ``assets`` are bookstitch's own files for `_static`."""
+    def begin(self, assets: Iterable[Path]) -> None:
+        """Delete what has left the site. ``assets`` are bookstitch's own files for `_static`."""
         old_record = self.record
         old_names = {*old_record.origins, *old_record.other_files}
         is_intact = old_record.layout == self.layout and all(os.path.exists(self.site / name) for name in old_names)
-        old_stamps = old_record.page_stamps if is_intact else {}
-        outdated_pages = [docname for docname, stamp in self.page_stamps.items() if old_stamps.get(docname) != stamp]
+        self.old_page_stamps = old_record.page_stamps if is_intact else {}
         self.record = replace(old_record, layout="")
         self.record.save(self.settings, self.site)
         if not self.is_site:
-            return outdated_pages
+            return
 
         page_files = site_plan.files_of_pages(self.app)
         origins = page_files | site_plan.files_of_options(self.app)
         for path in assets:
             origins.setdefault(f"_static/{path.name}", [])
-        origins |= self.extras(are_current=not outdated_pages)
+        origins |= self.extras()
         self.delete(old_record.origins.keys() - origins.keys() if is_intact else old_names - page_files.keys())
         # The record names the files before they are written, so that the next build can delete them if this one is killed.
         self.record.origins = origins
         self.record.other_files = [*(old_record.other_files if is_intact else ()), *site_plan.copies_of_sources(self.app)]
         self.record.save(self.settings, self.site)
         self.stamps_before = self.file_stamps()
+
+    def choose_pages(self) -> list[str]:
+        """Return the pages to write, once Sphinx has numbered them. A preview deletes the `extras` that these make outdated."""
+        self.page_stamps = incremental.page_stamps(self.app)
+        outdated_pages = [docname for docname, stamp in self.page_stamps.items() if self.old_page_stamps.get(docname) != stamp]
+        if outdated_pages and self.app.tags.has(PREVIEW):
+            self.delete(self.extras())
         return outdated_pages
 
-    def extras(self, *, are_current: bool) -> Origins:
-        """Return JupyterLite, the zip and the PDFs. A preview makes none, and keeps the old ones only while they are current."""
+    def extras(self) -> Origins:
+        """Return JupyterLite, the zip and the PDFs. A preview makes none, and keeps the old ones only while they are public."""
         extras: Origins = {name: [] for name in self.settings.pdf_names}
         if "jupyterlite" in self.settings.launch:
             extras[jupyterlite.FOLDER] = []
@@ -106,7 +113,7 @@ class SiteUpdate:
             return extras
         old_extras = {name: origins for name, origins in self.record.origins.items() if name in extras}
         sources = {self.settings.root / origin.source for origins in old_extras.values() for origin in origins}
-        return old_extras if are_current and not privacy.why_private(self.settings, sources) else {}
+        return {} if privacy.why_private(self.settings, sources) else old_extras
 
     def add_extras(self) -> None:
         """Make JupyterLite, the zip and the PDFs, once the pages are written. Raises `BookError`."""
