@@ -104,6 +104,20 @@ def test_a_preview_that_is_stopped_early_leaves_the_site_and_the_authors_files_a
 
 
 @pytest.mark.slow
+def test_the_preview_keeps_the_zip_until_a_page_changes(course):
+    course.configure(launch=["zip"])
+    course.chapter("lesson", markdown("# Lesson"))
+    course.build()
+    archive = course.root / "_build/html/notebooks.zip"
+    with serving(course) as wait_for:
+        wait_for(preview.STATUS, '"activity": ""')
+        assert archive.exists()
+        course.toc("*", text="Friday")
+        wait_for("index.html", "Friday")
+        assert not archive.exists()
+
+
+@pytest.mark.slow
 def test_a_build_waits_while_the_preview_writes_the_site(course, tmp_path):
     stalling = f"import os; open(os.environ['GO'] + '-awaited', 'w').close()\n{WAIT_FOR_GO}"
     course.configure(f"def setup(app): app.connect('html-page-context', lambda *_: exec({stalling!r}))")
