@@ -14,10 +14,10 @@ from typing import Any
 from nbclient.util import run_sync
 
 from bookstitch.notebooks.results import UNSEEN_TAGS
-from bookstitch.stitching.outputs import has_tag
 from bookstitch.widgets.client import WidgetClient
 
 OUTPUT_MESSAGES = ("stream", "display_data", "update_display_data", "error")
+WITHHOLDING_TAGS = UNSEEN_TAGS | {"remove-stdout", "remove_stdout", "remove-stderr", "remove_stderr"}
 NOTE = "the page lacks what a task, thread or process printed after this cell had ended; wait for it in this cell"
 
 
@@ -101,7 +101,7 @@ class LateOutputClient(WidgetClient):
 def withholds_output(cell: Any) -> bool:
     """Whether a page lacks any of a cell's output, by a tag or by another tool's metadata."""
     is_removed = cell.metadata.get("mystnb", {}).get("remove_code_outputs") or cell.metadata.get("nbsphinx") == "hidden"
-    return is_removed or has_tag(cell, "remove-cell", "remove-output", "remove-stdout", "remove-stderr")
+    return is_removed or not WITHHOLDING_TAGS.isdisjoint(cell.metadata.tags)
 
 
 def error_as_text(message: dict[str, Any]) -> dict[str, Any]:
