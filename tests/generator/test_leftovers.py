@@ -141,6 +141,18 @@ def test_log_of_a_killed_build_is_not_continued(course: Lessons) -> None:
     assert course.read("last.log") == "whole\n"
 
 
+def test_edit_in_a_checkout_with_committed_results_runs_the_earlier_writers_first(course: Lessons) -> None:
+    course.options = {"results": "_results"}
+    course.chapter("a", adding("a", "shell"))
+    course.chapter("b", adding("b", "shell"), SHOW)
+    course.execute()
+    shutil.rmtree(course.root / ".bookstitch-originals")
+    (course.root / "shop.log").unlink()
+    course.chapter("b", adding("edited", "shell"), SHOW)
+    course.execute()
+    assert course.printed("b") == "a edited"
+
+
 def test_second_demo_does_not_continue_the_firsts_log(course: Lessons) -> None:
     for name in ("01-first", "02-second"):
         course.notebook(name, adding(name, "logging"), SHOW)

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import os
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from itertools import groupby
@@ -77,7 +78,10 @@ def record_path_of(settings: Settings, result: Result) -> Path:
 
 
 def names_overwritten_by(settings: Settings, result: Result) -> set[str]:
-    return set(store.read(record_path_of(settings, result)).get(OVERWRITES, ()))
+    """Return the files that are not as a chapter leaves them: those that were put back, and those that this checkout lacks."""
+    record = store.read(record_path_of(settings, result))
+    made_names = {name.removesuffix(f"/{stores.CURRENT}") for name in record.get(WRITTEN, ())}  # that file stands for its store
+    return {*record.get(OVERWRITES, ()), *(name for name in made_names if not os.path.exists(settings.root / name))}
 
 
 def names_used_by(settings: Settings, result: Result) -> set[str]:
@@ -87,7 +91,7 @@ def names_used_by(settings: Settings, result: Result) -> set[str]:
 
 
 def overwriters(settings: Settings, readers: list[Result], earlier_chapters: list[Result]) -> list[Result]:
-    """Return the earlier chapters that have to run first, because they change files of the author's that the readers use."""
+    """Return the earlier chapters that have to run first, because they change or make files that the readers use."""
     needed_names = {name for reader in readers for name in names_used_by(settings, reader)}
     if not needed_names:
         return []

@@ -395,7 +395,7 @@ class Execution:
         earlier_results = self.runnable_results[: self.leftovers.position[chapters[0].demo.key]] if chapters else []
         earlier_chapters = self.not_yet_run([result for result in earlier_results if result.demo.is_chapter])
         overwriters = ordering.overwriters(self.settings, chapters, earlier_chapters)
-        reason_by_key = {result.demo.key: "it changes a file that a later chapter uses" for result in overwriters}
+        reason_by_key = {result.demo.key: "it writes a file that a later chapter uses" for result in overwriters}
         reason_by_key |= self.reason_by_owed_key
         return next(
             (Run(result, reason_by_key[result.demo.key]) for result in earlier_results if result.demo.key in reason_by_key), None
