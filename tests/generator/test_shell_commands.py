@@ -21,6 +21,9 @@ from bookstitch.caching.shell_commands import ADDS, DESTROYS, MAY_CHANGE, OUTPUT
         ('for f in *.csv; do wc "$f"; done', {MAY_CHANGE}),
         ('for f in *.csv\ndo gzip "$f"\ndone', {MAY_CHANGE, DESTROYS}),
         (["/bin/sh", "-c", "echo > 'a'.csv"], {OUTPUTS}),
+        ("cp sub/a.csv .", {OUTPUTS}),
+        ("cp a.csv sub; gunzip -c a.csv", {MAY_CHANGE}),
+        ("mv -f a.csv sub", {SWEEPS}),
         (["echo", ">", "a.csv"], set()),
     ],
 )

@@ -31,7 +31,8 @@ BACKUP_VARIABLE = "BOOKSTITCH_BACKUP"
 """The variable that asks for copies. Its lines are their folder, the book's folder, the run's start, and the paths to skip."""
 BACKUP_INDEX = "index"  # in the folder of copies, with a line for each
 LINK_PREFIX = "link-"  # of the name of a copy that is only a hard link
-ARGUMENT_BYTES_MAX = 500_000_000  # of the copies for one command, of the files that it may only read
+COPIED_BYTES_MAX = 2_000_000_000  # of all copies; beyond it, a large file that a command may only read is not copied
+SMALL_FILE_BYTES = 1_000_000
 UNSEARCHED_CODE_MAX = 2000  # a program that calls `eval` in a loop must not fill the memory
 
 # The kinds of lines.
@@ -193,16 +194,13 @@ class Tracer:
         uses = [(action, path) for action, path in uses if path != os.devnull]
         if uses:
             append_to_log(self.log_path, (WRITING_COMMAND, "", None, time.time_ns()))
-        bytes_left = ARGUMENT_BYTES_MAX
         for action, top in uses:
             if action == shell.SWEEPS:
                 self.refuse_to_delete_copies(top)
-            for path in visible_files_below(top) if action in (shell.SWEEPS, shell.DESTROYS) else [top]:
+            for path in visible_files_below(top) if action == shell.SWEEPS else [top]:
                 version = version_of(path)
-                if version and action == shell.MAY_CHANGE:
-                    if version[0] > bytes_left:
-                        continue
-                    bytes_left -= version[0]
+                if version and action == shell.MAY_CHANGE and not has_room(self.backup_request.partition("\n")[0], version[0]):
+                    continue
                 if version or action in (shell.ADDS, shell.OUTPUTS):
                     self.note_use({shell.ADDS: ADD, shell.OUTPUTS: OUTPUT}.get(action, ARGUMENT), path)
 
@@ -363,6 +361,18 @@ def version_of(path: str | os.PathLike[str]) -> Version:
     except OSError:
         return None
     return (file_stat.st_size, file_stat.st_mtime_ns) if stat.S_ISREG(file_stat.st_mode) else None
+
+
+def has_room(backup_folder: str, size: int) -> bool:
+    """Whether a file is worth a copy that will probably not be needed."""
+    if size <= SMALL_FILE_BYTES:
+        return True
+    import shutil
+
+    names = os.listdir(backup_folder) if os.path.isdir(backup_folder) else []
+    versions = (version_of(os.path.join(backup_folder, name)) for name in names if not name.startswith(LINK_PREFIX))
+    bytes_left = COPIED_BYTES_MAX - sum(version[0] for version in versions if version)
+    return size <= min(bytes_left, shutil.disk_usage(os.path.dirname(os.path.dirname(backup_folder))).free // 2)
 
 
 def back_up(path: str, backup_folder: str, *, is_at_risk: bool, links: bool = False) -> None:

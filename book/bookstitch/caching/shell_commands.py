@@ -18,7 +18,7 @@ MAY_CHANGE = "may change"
 DESTROYS = "destroys"
 OUTPUTS = "outputs"  # it writes the file anew
 ADDS = "adds"
-SWEEPS = "sweeps"  # it deletes a folder with all its hidden files
+SWEEPS = "sweeps"  # it takes the file away, or a folder with all its files
 
 TOKEN = re.compile(
     r"""(?P<comment>\#.*) | (?P<redirection>\d?&?[<>]+[&|]?) | (?P<separator>[;|&()`\n])
@@ -27,9 +27,10 @@ TOKEN = re.compile(
 )
 PREFIX = re.compile(r"\w+=.*|[{}!]|if|then|elif|else|fi|while|do|done|exec|time|env|sudo|xargs")  # words before a program
 PYTHON = re.compile(r"python[\d.]*")  # it has a tracer of its own
+COMPRESSORS = ("gzip", "gunzip", "bzip2", "bunzip2", "xz", "unxz")
 ACTION_BY_PROGRAM = {
     **dict.fromkeys(["cat", "head", "tail", "ls", "wc", "grep", "echo", "du", "file", "cd", "pwd", "sleep", "date"], READS),
-    **dict.fromkeys(["rm", "mv", "cp", "tee", "truncate", "shred", "dd", "gzip", "gunzip", "bzip2", "xz"], DESTROYS),
+    **dict.fromkeys(["rm", "tee", "truncate", "shred", *COMPRESSORS], DESTROYS),
     **dict.fromkeys(["sqlite3", "duckdb"], ADDS),
 }
 
@@ -60,18 +61,28 @@ def arguments_of(words: list[str]) -> list[tuple[str, str]]:
     program = os.path.basename(program)
     options = "".join(word for word in arguments if re.match(r"-\w", word))
     action = READS if PYTHON.fullmatch(program) else ACTION_BY_PROGRAM.get(program, MAY_CHANGE)
+    names = [word for word in arguments if not word.startswith("-")]
+    if program in ("cp", "mv") and names:
+        *sources, target = names
+        targets = [target, *(os.path.join(target, os.path.basename(source)) for source in sources)]  # it may be a folder
+        return [*((SWEEPS, name) for name in sources if program == "mv"), *((OUTPUTS, name) for name in targets)]
     if program == "git" and arguments[:1] == ["clean"] and "x" in options.lower() and "n" not in options:
-        return [(SWEEPS, name) for name in [word for word in arguments[1:] if not word.startswith("-")] or [os.curdir]]
+        return [(SWEEPS, name) for name in names[1:] or [os.curdir]]
     if program == "tee" and "a" in options:
         action = ADDS
     elif program in ("sed", "perl") and "i" in options:
         action = DESTROYS
+    elif program in COMPRESSORS and not set(options).isdisjoint("cklt"):  # each of these keeps the file
+        action = MAY_CHANGE
     elif program == "rm" and "r" in options.lower():
         action = SWEEPS
     if action == READS:
         return []
     return [
-        (OUTPUTS if word_before in ("-o", "-O", "--output") else action, word.rpartition("=")[2])
+        (
+            OUTPUTS if word_before in ("-o", "-O", "--output") or word.startswith(("of=", "--output=")) else action,
+            word.rpartition("=")[2],
+        )
         for word_before, word in zip(["", *words], words)  # noqa: B905 (Python 3.8 has no `strict`)
         if word_before or action == MAY_CHANGE  # the program may be a script
     ]
