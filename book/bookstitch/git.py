@@ -104,6 +104,7 @@ def entries_in_work_trees(path: Path, top: Path) -> list[tuple[Path, Path]]:
 
 def ignored_below(work_tree: Path, paths: Collection[Path]) -> set[Path]:
     """Return the ignored ones among the real paths of one work tree. Its `.gitignore` files hold even before `git init`."""
+    refuse_utf_16(work_tree, paths)
     if checkout_of(work_tree) != work_tree:
         return ignored_by_rules(work_tree, paths, [])
     # Without `./`, git would take a leading colon for the start of a pattern.
@@ -114,6 +115,15 @@ def ignored_below(work_tree: Path, paths: Collection[Path]) -> set[Path]:
         say_once(f"bookstitch: every file that matches a rule of .gitignore counts as ignored, because {error}\n")
         return ignored_by_rules(work_tree, paths, [work_tree / ".git" / "info" / "exclude", users_ignore_file(work_tree)])
     return {path_by_name[name] for name in output.split(b"\0") if name}
+
+
+def refuse_utf_16(work_tree: Path, paths: Collection[Path]) -> None:
+    """Raise `BookError` for a `.gitignore` above these paths that Windows PowerShell's `>` has written. Git skips its rules."""
+    folders = {folder for parent in {path.parent for path in paths} for folder in (parent, *parent.parents)}
+    for rule_file in sorted(folder / ".gitignore" for folder in folders if folder.is_relative_to(work_tree)):
+        with suppress(OSError):
+            if b"\0" in rule_file.read_bytes():
+                raise BookError([f"{rule_file}: is not UTF-8, so git does not ignore the files in it; save it as UTF-8"])
 
 
 @cache

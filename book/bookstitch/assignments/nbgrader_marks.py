@@ -22,6 +22,7 @@ CODE_STUBS = {  # by the kernel's language; the comment's words fill the braces
     "r": "# {}\nfail()",
     **dict.fromkeys(("matlab", "octave"), "% {}"),
     **dict.fromkeys(("java", "javascript", "c", "c++", "rust", "scala"), "// {}"),
+    "sql": "-- {}",
 }
 
 

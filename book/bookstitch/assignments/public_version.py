@@ -18,6 +18,7 @@ from bookstitch.assignments.regions import Delimiters, PublicCell, source_of
 ROLE = "bookstitch_role"  # in the metadata of a public code cell: "gap" or "test"
 WITHHELD = "bookstitch_withheld"  # in the metadata of a public code cell: its outputs are left out
 DELIMITERS = "bookstitch_delimiters"  # in the metadata of a teacher's notebook: those of its course
+VALUES = "user_expressions"  # in the metadata of a Markdown cell: what JupyterLab MyST has saved for each `{eval}`
 TELLING_METADATA = ("widgets", "otter", DELIMITERS)  # the first two have the outputs of widgets, and all of otter's tests
 
 
@@ -150,7 +151,7 @@ def language_of(notebook: Any) -> str:
 
 
 def clear_outputs(cell: Any) -> None:
-    cell["metadata"].pop("user_expressions", None)  # JupyterLab MyST saves the values of `{eval}` there
+    cell["metadata"].pop(VALUES, None)
     if cell["cell_type"] == "code":
         cell["metadata"][WITHHELD] = True
         cell["outputs"] = []
@@ -158,8 +159,10 @@ def clear_outputs(cell: Any) -> None:
 
 
 def replace_source(cell: Any, source: str) -> None:
-    """Give a cell its public text, and remove the pictures that only the secret text showed."""
+    """Give a cell its public text, and remove the pictures and values that only the secret text showed."""
     cell["source"] = source
+    if values := cell["metadata"].get(VALUES):
+        cell["metadata"][VALUES] = [value for value in values if f"{{eval}}`{value.get('expression')}`" in source]
     cell["metadata"].pop("load", None)  # MyST-NB would read the secret text from that file again
     for attachment_name in list(cell.get("attachments") or ()):
         if f"attachment:{unquote(attachment_name)}" not in unquote(source):

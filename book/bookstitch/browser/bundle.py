@@ -116,7 +116,7 @@ def live_module_names(settings: Settings) -> list[str]:
 
 def own_code(settings: Settings) -> dict[str, bytes]:
     """The figures and the `library_code`, by their paths as modules."""
-    live_code = {name: path.read_bytes() for path, name in live_modules(settings).items()}
+    live_code = {name: public_file(settings, path).read_bytes() for path, name in live_modules(settings).items()}
     return live_code | library_code(settings)
 
 
@@ -133,8 +133,7 @@ def library_code(settings: Settings) -> dict[str, bytes]:
     """`bookstitch_sources`, and the part of this package that works in a browser, by their paths as modules."""
     code = {f"{PACKAGE.name}/{name}": (PACKAGE / name).read_bytes() for name in PORTABLE}
     for path, import_root in library_roots(settings).items():
-        public_path = path if path.suffix == ".py" else public_file(settings, path)
-        code[path.relative_to(import_root).as_posix()] = public_path.read_bytes()
+        code[path.relative_to(import_root).as_posix()] = public_file(settings, path).read_bytes()
     if translations := messages.catalog():
         code[f"{PACKAGE.name}/{messages.BROWSER_CATALOG}"] = json.dumps(translations).encode()
     return {**code, f"{PACKAGE.name}/__init__.py": b""}  # the modules that are kept need none of the others

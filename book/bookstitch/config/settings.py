@@ -82,8 +82,8 @@ class Settings:
     private: Annotated[tuple[str, ...], Option(rules.PATTERNS, sphinx_only=True)] = ()
     """Files, folders and patterns that the author holds back."""
     hides_unlisted: Annotated[
-        bool, Option(rules.one_of("private", "download"), name="unlisted", default="download", sphinx_only=True)
-    ] = False
+        bool, Option(rules.one_of("private", "download"), name="unlisted", default="private", sphinx_only=True)
+    ] = True
     """Whether every notebook and text that is not a page is private."""
     withheld: Mapping[Path, str] = field(default_factory=dict)
     """The unlisted pages and solutions' files, with their reasons."""
@@ -139,11 +139,6 @@ class Settings:
             label=options.get("label", translate("Demo")),
             gallery=Path(os.path.normpath(root / values["gallery"])) if values["gallery"] else None,
         )
-
-    @property
-    def guards_solutions(self) -> bool:
-        """Whether a solution that cannot be taken out stops the build. A book that sets neither option is only told."""
-        return bool(self.assignments) or self.chapters
 
     @property
     def pdf_names(self) -> list[str]:

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import unquote
 
-from bookstitch.assignments.public_version import fault_in_marks
 from bookstitch.config.settings import Settings
 from bookstitch.mystmd.tree import Node, walk
 from bookstitch.privacy.public import has_secrets, read_assignment, shows_solutions, teacher_notice
@@ -17,29 +16,23 @@ REMEDY = "give it the students' version, or build with Sphinx or Jupyter Book 1"
 
 
 def problems_of(settings: Settings, page: Path, tree: Node) -> list[str]:
-    """Return a problem for each secret in a page or its downloads. A book without `bookstitch_assignments` is only told."""
+    """Return a problem for each secret in a page, its downloads or the files that it includes."""
     problems = []
     for path in dict.fromkeys([page, *linked_files(settings, page, tree)]):
         demo = read_assignment(settings, path)
         if not demo:
             continue
-        may_have_secrets = demo.read_error or fault_in_marks(demo.content) or has_secrets(settings, demo)
-        if not may_have_secrets:
-            if shows_solutions(settings, demo):
-                sys.stderr.write(f"bookstitch: {demo.key}: {teacher_notice(settings, demo)}\n")
-            continue
-        if settings.guards_solutions or demo.assignments:
+        if demo.read_error or has_secrets(settings, demo):
             problems.append(f"{demo.key}: Jupyter Book 2 would publish its solutions or hidden tests; {REMEDY}")
-        else:
-            advice = f"{REMEDY}; with bookstitch_assignments, this stops the build"
-            sys.stderr.write(f"bookstitch: {demo.key}: Jupyter Book 2 publishes its solutions or hidden tests; {advice}\n")
+        elif shows_solutions(settings, demo):
+            sys.stderr.write(f"bookstitch: {demo.key}: {teacher_notice(settings, demo)}\n")
     return problems
 
 
 def linked_files(settings: Settings, page: Path, tree: Node) -> Iterator[Path]:
     for node in walk(tree):
-        if node["type"] == "link":
-            address, _, _fragment = node.get("url", "").partition("#")
+        if node["type"] in ("link", "include"):
+            address, _, _fragment = node.get("url", node.get("file", "")).partition("#")
             name = unquote(address)
             path = settings.root / name[1:] if name.startswith("/") else page.parent / name
             yield Path(os.path.normpath(path))

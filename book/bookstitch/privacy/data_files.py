@@ -181,7 +181,7 @@ def withheld_files(settings: Settings, paths: Collection[Path]) -> dict[Path, st
 
 
 def library_files(settings: Settings, source: Path) -> list[Path]:
-    """Return the public files of a library. Git may ignore code that is generated, such as `_version.py`, and that stays."""
+    """Return the public files of a library. Ignored code, such as `_version.py`, stays among them for the `gate` to refuse."""
     paths = list(files(source))
     code_paths = {path for path in paths if path.suffix == ".py" or path.parent.suffix == ".egg-info"}
     private_paths = {

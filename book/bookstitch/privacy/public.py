@@ -14,6 +14,7 @@ from typing import Any
 
 import nbformat
 
+from bookstitch.assignments.nbgrader_config import delimiters_for
 from bookstitch.assignments.public_version import fault_in_marks, has_solutions, is_assignment, note_delimiters, public_version
 from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
@@ -28,6 +29,7 @@ TRACES = {"colab", "executionInfo", "outputId", "papermill", "interpreter", "vsc
 SAME_ADDRESS = "same-address"  # the cache's folder for the copies that keep their originals' addresses in `_downloads`
 REMOVING_TAGS = {"remove-cell", "remove_cell"}
 SCRIPT_LANGUAGES = {".py": "python", ".r": "r", ".jl": "julia", ".m": "matlab", ".java": "java", ".c": "c", ".cpp": "c++"}
+SCRIPT_LANGUAGES |= {".h": "c", ".js": "javascript", ".rs": "rust", ".scala": "scala", ".sh": "bash", ".sql": "sql"}
 
 
 def assignment_mode(settings: Settings, demo: Notebook) -> str:
@@ -67,10 +69,8 @@ def shows_solutions(settings: Settings, demo: Notebook) -> bool:
 def teacher_notice(settings: Settings, demo: Notebook) -> str:
     """Return what a teacher must be told about an assignment in the site, or an empty string."""
     fault = demo.read_error or fault_in_marks(demo.content)
-    if fault and settings.guards_solutions:
-        return f"{fault}; readers get an empty file"
     if fault:
-        return f"{fault}; a solution there is published, until you correct that or set bookstitch_assignments"
+        return f"{fault}; readers get an empty file"
     if shows_solutions(settings, demo):  # a copy of a sheet, or of the course, inherits that choice
         chooser = "the notebook's metadata" if demo.assignments else "bookstitch_assignments"
         return f"the solutions are published, as {chooser} asks"
@@ -87,12 +87,12 @@ def read_assignment(settings: Settings, path: Path) -> Notebook | None:
     try:
         if is_notebook(path):
             demo = read_notebook(settings, path, name)
-        elif is_script(path) and settings.guards_solutions:
-            demo = Notebook(name, path, script_as_notebook(path))
+        elif may_be_marked_text(path):
+            demo = Notebook(name, path, text_as_notebook(path))
         else:
             return None
     except ValueError as error:
-        has_marks = SIGNS_OF_MARKS.search(path.read_bytes())
+        has_marks = SIGNS_OF_MARKS.search(ascii_bytes(path))
         return Notebook(name, path, empty_notebook(), read_error=str(error)) if has_marks else None
     return demo if is_assignment(demo.content) else None
 
@@ -101,10 +101,23 @@ def is_script(path: Path) -> bool:
     return path.suffix.lower() in SCRIPT_LANGUAGES and path.is_file()
 
 
-def script_as_notebook(path: Path) -> dict[str, Any]:
-    """Return a module, or a notebook's export, as one cell. Raises `ValueError`."""
-    cell = {"cell_type": "code", "metadata": {}, "source": path.read_text("utf8")}
-    notebook = {"cells": [cell], "metadata": {"language_info": {"name": SCRIPT_LANGUAGES[path.suffix.lower()]}}}
+def ascii_bytes(path: Path) -> bytes:
+    """Return a file's content without the NULs that UTF-16 puts between the letters of a mark."""
+    return path.read_bytes().replace(b"\0", b"")
+
+
+def may_be_marked_text(path: Path) -> bool:
+    """Whether a script or a Markdown text is worth reading for marks. A library has hundreds that are not."""
+    if not (is_script(path) or path.suffix == ".md") or not os.path.isfile(path) or not os.access(path, os.R_OK):
+        return False
+    content = ascii_bytes(path)
+    return b"SOLUTION" in content or b"BEGIN " in content or bool(delimiters_for(path))
+
+
+def text_as_notebook(path: Path) -> dict[str, Any]:
+    """Return a script or a Markdown text as one cell. Raises `ValueError`."""
+    cell = {"cell_type": "code" if is_script(path) else "markdown", "metadata": {}, "source": path.read_text("utf8")}
+    notebook = {"cells": [cell], "metadata": {"language_info": {"name": SCRIPT_LANGUAGES.get(path.suffix.lower())}}}
     note_delimiters(notebook, path)
     if fault_in_marks(notebook):
         raise ValueError(fault_in_marks(notebook).removeprefix("cell 1: "))
@@ -164,16 +177,16 @@ def without_findings(output: Any) -> Any:
 
 def public_copy(settings: Settings, demo: Notebook) -> Path:
     """Return the file to publish for what `read_assignment` gave."""
-    if demo.read_error and not settings.guards_solutions:
-        return demo.path
-    content = for_download(for_readers(settings, demo, demo.content))
-    if demo.path.suffix == ".ipynb" or (is_notebook(demo.path) and not demo.read_error):
-        text = file_text(content, demo.path.suffix)
-    else:
-        text = "".join(cell["source"] for cell in content["cells"])
     copy = settings.cache / "public" / digest(demo.key) / demo.path.name
-    write_if_changed(copy, text)
+    write_if_changed(copy, text_of(demo, for_download(for_readers(settings, demo, demo.content))))
     return copy
+
+
+def text_of(demo: Notebook, content: dict[str, Any]) -> str:
+    """Return some version of what `read_assignment` gave, in the format of its file."""
+    if demo.path.suffix == ".ipynb" or (is_notebook(demo.path) and not demo.read_error):
+        return file_text(content, demo.path.suffix)
+    return "".join(cell["source"] for cell in content["cells"])
 
 
 def file_text(content: dict[str, Any], suffix: str) -> str:

@@ -38,11 +38,10 @@ BINDER_RUNTIME = "python-3.12\n"  # Binder would take a Python that is too old
 BINDER_SETUPS = ("binder", ".binder", "Dockerfile", "environment.yml", "Pipfile")  # with one, Binder ignores requirements.txt
 
 
-def set_up(root: Path, extras: str = "", *, is_strict: bool = True, is_bare: bool = False) -> list[str]:
+def set_up(root: Path, extras: str = "", *, is_bare: bool = False) -> list[str]:
     """Write the wheel, the versions, and whatever else is missing. Returns what there is to tell the author, whose lines are kept.
 
-    A strict workflow publishes nothing if the build has a warning. A bare one installs only bookstitch, and not the author's
-    `requirements.txt`, unless that file names bookstitch already.
+    A bare workflow installs only bookstitch, and not the author's `requirements.txt`, unless that file names bookstitch already.
 
     Raises `BookError`, before it writes anything, if a file that it would edit is not UTF-8.
     """
@@ -63,7 +62,7 @@ def set_up(root: Path, extras: str = "", *, is_strict: bool = True, is_bare: boo
         notes.append(f"The book is the folder {book_folder} of the repository {repository}, so its workflow belongs there.")
     return [
         *notes,
-        *set_up_workflow(repository, book_folder, install_command, is_strict=is_strict),
+        *set_up_workflow(repository, book_folder, install_command),
         *([] if is_bare else set_up_binder(repository, book_folder)),
     ]
 
@@ -127,7 +126,7 @@ def version_notes(root: Path) -> list[str]:
     return [f"{versions.FILE} lacks your version of {listing}. To publish with yours, run `{command}`."]
 
 
-def set_up_workflow(repository: Path, book_folder: str, install_command: str, *, is_strict: bool) -> list[str]:
+def set_up_workflow(repository: Path, book_folder: str, install_command: str) -> list[str]:
     """Write the workflow, or bring the checkout, the Python and the packages of an earlier one up to date. Returns notes."""
     path = repository / WORKFLOW
     template = (TEMPLATE / "pages.yml").read_text("utf8")
@@ -142,7 +141,7 @@ def set_up_workflow(repository: Path, book_folder: str, install_command: str, *,
             commands = f"`{install_command} -c {versions.FILE}` and `python -m bookstitch build`"
             return [f"Kept your {WORKFLOW}. To publish this book, it has to run {commands} in the book's folder."]
     else:
-        text = template if is_strict else template.replace("build -W", "build")
+        text = template
         for default_folder, folder in folders.items():
             text = text.replace(yaml_string(default_folder), yaml_string(folder))
         text = text.replace(INSTALL_COMMAND, install_command)

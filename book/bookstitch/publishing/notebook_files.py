@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import NamedTuple
 
@@ -20,6 +20,7 @@ from bookstitch.privacy.solution_files import data_files_for_students
 from bookstitch.writes import products, stores
 
 HTML_COMMENT = re.compile(r"<!--.*?-->", re.DOTALL)
+MACHINE_FILE = re.compile(r"HOST|LOG(\.old.*)?|.*-shm")  # in a store: who has it open, and the engine's diary
 
 
 class UsedFiles(NamedTuple):
@@ -33,7 +34,8 @@ class UsedFiles(NamedTuple):
 def files_beside_demos(settings: Settings) -> set[Path]:
     """Return the public files in the folder of demos that are neither demos nor pages."""
     paths = {path for path in files(settings.notebooks) if not is_numbered_notebook(path) and path not in settings.pages}
-    return without_stores_of_builds(settings, paths) - data_files.withheld_files(settings, paths).keys()
+    paths = with_whole_stores(without_stores_of_builds(settings, paths))
+    return without_torn_stores(paths, data_files.withheld_files(settings, paths))
 
 
 def without_stores_of_builds(settings: Settings, paths: set[Path]) -> set[Path]:
@@ -44,13 +46,29 @@ def without_stores_of_builds(settings: Settings, paths: set[Path]) -> set[Path]:
     return {path for path in paths if path.parent not in made_folders}
 
 
+def with_whole_stores(paths: set[Path]) -> set[Path]:
+    """Add the other files of each store that has one among these paths, and leave out those that describe the author's machine."""
+    store_paths: set[Path] = set()
+    for store in filter(None, {stores.store_of(path, {}) for path in paths}):
+        store_paths |= set(filter(Path.is_file, {store, *stores.engine_files(store, ())}))
+    return (paths | store_paths) - {path for path in store_paths if MACHINE_FILE.fullmatch(path.name)}
+
+
+def without_torn_stores(paths: set[Path], withheld_paths: Collection[Path]) -> set[Path]:
+    """Leave out the withheld files, and the rest of their stores. A store that lacks a file has lost data, or does not open."""
+    torn_stores = {stores.store_of(path, {}) for path in withheld_paths} - {None}
+    return {path for path in paths.difference(withheld_paths) if not torn_stores or stores.store_of(path, {}) not in torn_stores}
+
+
 def files_of(settings: Settings, result: Result) -> tuple[set[Path], dict[Path, str]]:
     """Return a notebook's public files, and the withheld files that it needs, each with why it is withheld."""
     used_files = files_used_by(settings, result)
-    withheld_files = data_files.withheld_files(settings, used_files.paths)
-    needed_paths = used_files.needed | {path for path in used_files.named if withheld_files.get(path) == privacy.OUTSIDE}
+    paths = with_whole_stores(used_files.paths)
+    withheld_files = data_files.withheld_files(settings, paths)
+    needed_paths = with_whole_stores(used_files.needed)
+    needed_paths |= {path for path in used_files.named if withheld_files.get(path) == privacy.OUTSIDE}
     missing_files = {path: reason for path, reason in withheld_files.items() if path in needed_paths}
-    return without_stores_of_builds(settings, used_files.paths) - withheld_files.keys(), missing_files
+    return without_torn_stores(without_stores_of_builds(settings, paths), withheld_files), missing_files
 
 
 def files_used_by(settings: Settings, result: Result) -> UsedFiles:

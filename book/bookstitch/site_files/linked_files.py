@@ -1,7 +1,7 @@
 """Lets a page's links and pictures bring only public files into the site. A link to a private file becomes plain text.
 
 It sees each page after everything is stitched into it, and before Sphinx collects its files. The role `download` publishes a file
-on purpose, so only `bookstitch_private` stops it.
+on purpose, so only `bookstitch_private` makes plain text of it, and the `gate` judges the other reasons.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from bookstitch.config.settings import Settings
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import is_notebook, read_notebook
 from bookstitch.notebooks.results import Result
+from bookstitch.problems import BookError
 from bookstitch.raw_html import without_attributes
 from bookstitch.rendering.links import LINKED_FILE, MISSING_FILE, PENDING, download_name, is_embedded, is_page
 from bookstitch.site_files.public_copies import download_for
@@ -42,7 +43,11 @@ def on_read(app: Any, doctree: nodes.document) -> None:
     env = app.env
     page = page_of(env)
     paths_by_node = {node: paths for node in doctree.findall(nodes.Element) if (paths := files_of(env, node))}
-    page.verdicts = verdicts(env, {path for paths in paths_by_node.values() for path in paths})
+    try:
+        page.verdicts = verdicts(env, {path for paths in paths_by_node.values() for path in paths})
+    except BookError as error:
+        page.problems += error.problems
+        return
     for node, paths in reversed(paths_by_node.items()):  # a picture comes before the link around it
         reason_by_path = {path: page.verdicts[path] for path in paths if page.verdicts[path] not in ("", PAGE)}
         if isinstance(node, addnodes.download_reference) and node.get("reftype") != "myst":

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import shutil
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +18,7 @@ from sphinx.util import logging
 from bookstitch.assignments.public_version import cells_from_first_gap, is_assignment
 from bookstitch.privacy import public
 from bookstitch.rendering.downloads import notebook_downloads
+from bookstitch.site_files import site_plan
 from bookstitch.stitching.build_state import build_of, page_of
 
 log = logging.getLogger(__name__)
@@ -44,18 +44,12 @@ def on_source(app: Sphinx, docname: str, source: list[str]) -> None:
     build = build_of(app.env)
     path = Path(app.env.doc2path(docname))
     demo = None if build.settings.name(path) in build.results else public.read_assignment(build.settings, path)
-    if demo is None:
-        return
-    page = page_of(app.env)
-    page.assignments[str(demo.key)] = public.teacher_notice(build.settings, demo)
-    if demo.read_error and build.settings.guards_solutions:
-        page.problems.append(f"{demo.key}: {demo.read_error}")
-    if public.has_secrets(build.settings, demo):
+    if demo and public.has_secrets(build.settings, demo):
         notebook = public.for_readers(build.settings, demo, demo.content)
         if public.assignment_mode(build.settings, demo) != "solutions":
             for cell in cells_from_first_gap(notebook["cells"]):
                 cell["metadata"]["tags"] = [*cell["metadata"].get("tags", ()), "skip-execution"]
-        source[0] = public.file_text(notebook, path.suffix)
+        source[0] = public.text_of(demo, notebook)
 
 
 def on_read(app: Sphinx, _doctree: nodes.document) -> None:
@@ -71,6 +65,8 @@ def download_for(env: Any, path: Path) -> Path:
         return notebook_downloads(env, build.key_by_path[path])[0]
     if demo := public.read_assignment(build.settings, path):
         page.assignments[str(demo.key)] = public.teacher_notice(build.settings, demo)
+        if demo.read_error:
+            page.problems.append(f"{demo.key}: {demo.read_error}")
     public_path = public.public_file(build.settings, path)
     if public_path != path:
         env.note_dependency(str(path))
@@ -112,8 +108,9 @@ def finish(app: Any) -> None:
     build = build_of(app.env)
     settings = build.settings
     assignments = [result.demo for result in build.results.values() if is_assignment(result.demo.content)]
-    for path, site_path in copied_notebooks(app):
-        demo = public.read_assignment(settings, path)
+    for name, path, *_ in site_plan.static_files(app):
+        site_path = Path(app.outdir, name)
+        demo = None if build.is_generated(path) else public.read_assignment(settings, path)
         if demo and site_path.exists():
             site_path.write_bytes(public.public_copy(settings, demo).read_bytes())
             assignments.append(demo)
@@ -122,25 +119,3 @@ def finish(app: Any) -> None:
     for notice in filter(None, dict.fromkeys(notice_by_file.values())):
         file_names = sorted(file_name for file_name in notice_by_file if notice_by_file[file_name] == notice)
         log.info("bookstitch: %s: %s", ", ".join(file_names), notice)
-    if not notice_by_file:
-        return
-    for folder in private_folders(app):
-        if folder.is_relative_to(app.outdir):
-            log.info("bookstitch: %s is inside the site, and has solutions; do not publish that folder", settings.name(folder))
-
-
-def copied_notebooks(app: Sphinx) -> Iterator[tuple[Path, Path]]:
-    """Yield each notebook in `html_static_path` and `html_extra_path`, with its place in the site."""
-    for entries, site_folder in ((app.config.html_static_path, "_static"), (app.config.html_extra_path, "")):
-        for source_path in (Path(app.confdir, entry) for entry in entries):
-            if source_path.is_file():
-                yield source_path, Path(app.outdir, site_folder, source_path.name)
-            for path in source_path.rglob("*.ipynb"):
-                yield path, Path(app.outdir, site_folder, path.relative_to(source_path))
-
-
-def private_folders(app: Any) -> Iterator[Path]:
-    """Yield the folders in which a build keeps the teacher's code. `sphinx-build . _build` puts both into the site."""
-    yield build_of(app.env).settings.cache
-    if any(page.programs for page in app.env.bookstitch.values()):
-        yield Path(app.doctreedir)

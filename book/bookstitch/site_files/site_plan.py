@@ -55,8 +55,8 @@ def copies_of_sources(app: Any) -> list[str]:
     return [f"_sources/{name}" for name in names]
 
 
-def static_files(app: Any) -> Iterator[tuple[str, Path, str]]:
-    """Yield each file that an option copies: its name in the site, its path, and that option."""
+def static_files(app: Any) -> Iterator[tuple[str, Path, str, Path]]:
+    """Yield each file that an option copies: its name in the site, its path, that option, and the path that the option has."""
     config = app.config
     mathjax_folder = build_of(app.env).mathjax_folder
     routes: tuple[tuple[str, list[str], str, list[str]], ...] = (
@@ -70,16 +70,16 @@ def static_files(app: Any) -> Iterator[tuple[str, Path, str]]:
         for entry in filter(None, entries):
             top = Path(os.path.normpath(Path(app.confdir, entry)))
             if os.path.isfile(top):
-                yield site_folder + top.name, top, option
+                yield site_folder + top.name, top, option, top
             elif os.path.isdir(top):
                 for name in get_matching_files(top, exclude_patterns=excluded_patterns):
-                    yield site_folder + name, top / name, option
+                    yield site_folder + name, top / name, option, top
 
 
 def files_of_options(app: Any) -> Origins:
     """Return the static files, among them the code for the reader's browser."""
     build = build_of(app.env)
-    origins = {name: origins_of(build, [path], f"in {option}") for name, path, option in static_files(app)}
+    origins = {name: origins_of(build, [path], f"in {option}") for name, path, option, _ in static_files(app)}
     if build.bundle_folder:
         origins["_static/live/code.zip.bin"] = [
             *origins_of(build, bundle.live_modules(build.settings), IN_LIVE),

@@ -65,7 +65,7 @@ class SiteUpdate:
 
     def layout_digest(self) -> str:
         app = self.app
-        static_files = {name: fingerprint(self.settings, path) for name, path, _ in site_plan.static_files(app)}
+        static_files = {name: fingerprint(self.settings, path) for name, path, *_ in site_plan.static_files(app)}
         html_options = app.builder.build_info.config_hash if self.is_site else ""
         sources = sorted(str(app.env.doc2path(docname)) for docname in app.env.all_docs)
         return digest(app.builder.name, html_options, app.env.bookstitch_epoch, sources, static_files)
@@ -94,6 +94,13 @@ class SiteUpdate:
         self.record.save(self.settings, self.site)
         self.stamps_before = self.file_stamps()
         return outdated_pages
+
+    def withdraw(self, secret_paths: set[Path]) -> None:
+        """Delete the build's files if they may hold one of these files, or a private one. Even the search or a PDF may have it."""
+        sources = {Path(os.path.normpath(self.settings.root / name)) for name in self.record.reasons_by_source()}
+        if not sources or sources & secret_paths or privacy.why_private(self.settings, sources):
+            self.delete({*self.record.origins, *self.record.other_files})
+            replace(self.record, origins={}, other_files=[], layout="").save(self.settings, self.site)
 
     def extras(self, *, are_current: bool) -> Origins:
         """Return JupyterLite, the zip and the PDFs. A preview makes none, and keeps the old ones only while they are current."""

@@ -14,6 +14,5 @@ bookstitch_results = "_results"  # commit this folder, and other checkouts execu
 # bookstitch_launch = ["jupyterlite"]
 # bookstitch_pdf = "primes.pdf"
 bookstitch_chapters = True  # a notebook may be a page too
-bookstitch_unlisted = "private"  # a link does not publish a notebook that is not a page
 bookstitch_local_mathjax = True  # formulas need no other host
 bookstitch_widget_states = 125  # a run records this many states of a widget, so that its sliders work in the page
