@@ -1,0 +1,210 @@
+"""A build stops before it publishes a private file or a solution, and an ordinary book passes the gate."""
+
+from __future__ import annotations
+
+import re
+import sqlite3
+import zipfile
+from contextlib import closing
+
+import pytest
+from bookmaker import code, markdown, marker
+from bookstitch.adoption.course import adopt
+from bookstitch.assignments.public_version import public_version
+from bookstitch.browser import bundle
+from bookstitch.config.settings import Settings
+from bookstitch.publishing.github_pages import WORKFLOW
+from coursemaker import PICTURE, Course
+from sitefiles import files_with, site_files
+from test_privacy import SECRET, append, unlist
+
+pytestmark = pytest.mark.slow
+
+SOLVED = f"def given():\n    return 'giventext'\n\n\ndef task():\n    # BEGIN SOLUTION\n    return '{SECRET}'\n    # END SOLUTION\n"
+NOTEBOOK_HEADER = "---\nkernelspec: {name: python3, display_name: P}\n---\n"
+
+
+@pytest.fixture
+def course(tmp_path):
+    new_course = Course(tmp_path / "course")
+    new_course.page("README", "# Rivers\n")
+    new_course.chapter("lesson", markdown("# Lesson"))
+    return new_course
+
+
+def directive(name, argument, *options):
+    return "\n".join([f"```{{{name}}} {argument}", *options, "```\n"])
+
+
+def refusal(course):
+    """Return the files that a build refuses, and the line that would allow them."""
+    outcome = course.command("build")
+    assert outcome.status == 1, outcome.text
+    assert "Traceback" not in outcome.text
+    return set(re.findall(r"(\S+): is .* in \S+, but", outcome.text)), re.search("bookstitch_public = .*", outcome.text)[0]
+
+
+def test_every_route_of_a_private_file_is_refused_at_once_and_one_line_allows_them(course):
+    text_by_file = {
+        "exams/a.md": directive("include", "exams/a.md"),
+        "exams/b.py": directive("literalinclude", "exams/b.py"),
+        "exams/c.html": directive("raw", "html", ":file: exams/c.html"),
+        "exams/d.csv": directive("csv-table", "", ":file: exams/d.csv"),
+        "exams/e.txt": directive("eval-rst", "", ".. include:: exams/e.txt"),
+        "exams/f.py": directive("literalinclude", "open.py", ":diff: exams/f.py"),
+        "submitted/g.py": "{download}`submitted/g.py`\n",
+        "ignored.py": directive("literalinclude", "ignored.py"),
+        ".env": directive("literalinclude", ".env"),
+        "final.md": directive("include", "final.md"),
+        "final.pdf": "{download}`final.pdf`\n",
+    }
+    other_names = ["exams/logo.svg", "exams/h.py", "_static/a-key.txt", "_static/ignored.csv", "extra/.env", "kit/ignored.py"]
+    for name in [*text_by_file, *other_names, "open.py"]:
+        course.write(name, f"{name!r}\n")
+    course.page("loads", f"{NOTEBOOK_HEADER}# Loads\n" + directive("code-cell", "", ":load: exams/h.py"))
+    course.write(".gitignore", "ignored.*\n.env\n")
+    adopt(course.root, run=False)
+    course.saved("01-exam", markdown("# Exam"))
+    course.chapter("lesson", markdown("# Lesson"), *map(markdown, text_by_file.values()), markdown(marker(1)))
+    for name in ("final", "exams/a"):
+        unlist(course, name)
+    append(course, "conf.py", "bookstitch_private = ['exams/', '*-key.txt', 'demos/01-exam.ipynb']")
+    append(course, "conf.py", "html_logo = 'exams/logo.svg'\nhtml_static_path = ['_static']\nhtml_extra_path = ['extra']")
+    append(course, "conf.py", "bookstitch_sources = ['kit']\nbookstitch_launch = ['zip']\nexclude_patterns = []")
+    names, line = refusal(course)
+    assert names == {*text_by_file, *other_names, "demos/01-exam.ipynb"}
+    assert site_files(course.root) == {}
+    assert course.command("check").status == 1
+    append(course, "conf.py", f"\n{line}")
+    course.build()
+
+
+def test_generated_shared_and_hidden_files_of_an_ordinary_book_pass(course):
+    included_names = ["../README.md", "snippet.md", "_left_out.md", "made/api.md", ".github/ci.yml"]
+    static_names = ["_static/made.css", "_static/made.png", "extra/.nojekyll", "extra/.well-known/a.txt", "extra/notes.md"]
+    static_names += ["../shared/a.csv", "doxygen/a.json", ".htpasswd"]
+    course.write("_left_out.md", "words")
+    adopt(course.root, run=False)
+    for name in [*included_names, *static_names, "made/table.csv"]:
+        course.write(name, f"text of {name}")
+    course.write("made/plot.svg", PICTURE)
+    course.write("made/module.py", f'"""text of the module"""\n{SOLVED}')
+    append(course, ".gitignore", "made*\ndoxygen/")
+    append(course, "conf.py", "html_static_path = ['_static', '../shared']\nhtml_extra_path = ['extra', 'doxygen', '.htpasswd']")
+    append(course, "conf.py", "import sys\nsys.path.insert(0, 'made')\nextensions += ['sphinx.ext.autodoc']")
+    append(course, "conf.py", "exclude_patterns = ['.github']")
+    texts = [directive("include", name) for name in included_names] + [directive("raw", "html", ":file: made/plot.svg")]
+    texts += [directive("eval-rst", "", ".. automodule:: module"), "{download}`made/table.csv`"]
+    course.page("README", "\n".join(["# Rivers", *texts]))
+    course.build("-W")
+    for name in [*included_names, *static_names, "made/table.csv", "the module"]:
+        assert files_with(course.root, f"text of {name}"), name
+    append(course, "conf.py", "extensions += ['sphinx.ext.viewcode']")
+    assert refusal(course)[0] == {"made/module.py"}
+
+
+def test_a_refused_build_takes_the_secret_out_of_the_earlier_site(course):
+    course.write("key.txt", SECRET)
+    course.page("README", "# Rivers\n" + directive("literalinclude", "key.txt"))
+    adopt(course.root, run=False)
+    course.build()
+    course.write("_build/html/CNAME", "")
+    append(course, ".gitignore", "key.txt")
+    for _ in range(2):  # neither build reads a page
+        assert refusal(course)[0] == {"key.txt"}
+        assert [name for name in site_files(course.root) if not name.startswith(".")] == ["CNAME"]
+    course.page("README", "# Rivers\n")
+    course.build()
+    assert "lesson.html" in site_files(course.root)
+
+
+def test_an_include_may_show_only_the_given_lines_of_a_solved_file(course):
+    text_by_file = {
+        "a.py": directive("literalinclude", "a.py", ":pyobject: task") + "[Also linked](a.py)\n",
+        "b.py": directive("literalinclude", "given.py", ":diff: b.py"),
+        "c.py": directive("include", "c.py"),
+        "d.py": directive("include", "d.py", ":literal:"),
+        "e.md": directive("include", "e.md"),
+        "f.sql": directive("literalinclude", "f.sql"),
+    }
+    for name in text_by_file:
+        course.write(name, SOLVED)
+    course.write("given.py", "")
+    course.write("quoted.py", SOLVED)
+    course.configure("exclude_patterns = ['e.md']", chapters=False, public=["*.py"])
+    course.toc("*", text="\n".join([*text_by_file.values(), directive("literalinclude", "quoted.py", ":pyobject: given")]))
+    names, line = refusal(course)
+    assert names == set(text_by_file)
+    append(course, "conf.py", f"\n{line}")
+    course.build()
+
+
+def test_scripts_and_texts_lose_their_solutions_in_a_book_without_options(course):
+    course.configure("html_static_path = ['_static']", chapters=False)
+    for name in ("linked.py", "_static/copied.js", "kit/module.py"):
+        course.write(name, SOLVED)
+    course.page("sheet", f"# Sheet\n\ngiventext\n\n### BEGIN SOLUTION\n{SECRET}\n### END SOLUTION\n")
+    course.toc("*", text="[a](linked.py)")
+    course.build("-W")
+    assert files_with(course.root, SECRET) == []
+    assert len(files_with(course.root, "giventext")) == 5
+    settings = Settings.make(course.root, course.root / "_build", {"sources": ["kit"]})
+    assert SECRET.encode() not in bundle.own_code(settings)["module.py"]
+
+
+@pytest.mark.parametrize("content", [SOLVED.replace("END", "EMD").encode(), SOLVED.encode("utf-16")], ids=["no end", "utf-16"])
+def test_a_linked_solution_that_cannot_be_taken_out_stops_the_build(course, content):
+    course.configure(chapters=False)
+    course.toc("*", text="[a](solved.py)")
+    (course.root / "solved.py").write_bytes(content)
+    outcome = course.command("build")
+    assert outcome.status == 1
+    assert "solved.py: " in outcome.text
+
+
+def test_a_value_that_was_saved_in_a_solution_goes_with_it():
+    cell = markdown("Of {eval}`total`:\n### BEGIN SOLUTION\n{eval}`answer`\n### END SOLUTION")
+    cell["metadata"] = {"user_expressions": [{"expression": name, "result": {}} for name in ("total", "answer")]}
+    assert public_version({"cells": [cell]})["cells"][0]["metadata"]["user_expressions"] == [{"expression": "total", "result": {}}]
+
+
+@pytest.mark.parametrize("folder", [".", "data"])
+def test_a_gitignore_in_utf_16_stops_the_build(course, folder):
+    course.write("data/grades.csv", SECRET)
+    course.configure()
+    course.toc("*", text="[a](data/grades.csv)")
+    (course.root / folder / ".gitignore").write_bytes(b"*.tmp\n" + "grades.csv\r\n".encode("utf-16-le"))
+    outcome = course.command("build")
+    assert re.search(r"(?m)\.gitignore: .* save it as UTF-8$", outcome.text)
+    assert site_files(course.root) == {}
+
+
+@pytest.mark.parametrize("fault", ["notebook", "include", "literalinclude", "raw"])
+def test_the_workflow_of_init_does_not_deploy_a_page_that_lacks_an_unreadable_file(course, fault):
+    adopt(course.root, run=False)
+    (course.root / "old.txt").write_bytes("café".encode("cp1252"))
+    if fault == "notebook":
+        course.write("lesson.ipynb", "{")
+    else:
+        text = directive("raw", "html", ":file: old.txt") if fault == "raw" else directive(fault, "old.txt")
+        course.page("README", f"# Rivers\n{text}")
+    command = re.search("python -m bookstitch (build.*)", (course.root / WORKFLOW).read_text("utf8"))[1]
+    assert course.command(*command.split()).status == 1
+
+
+@pytest.mark.parametrize("ignored_names", ["", "*.log\n*-wal"])
+def test_the_zip_has_a_store_whole_or_not_at_all(course, ignored_names):
+    store_names = {f"store/{name}" for name in ("CURRENT", "LOCK", "MANIFEST-1", "000004.log")}
+    for name in [*store_names, "store/HOST", "store/LOG", "store/LOG.old.1"]:
+        course.write(name, "x")
+    course.write(".gitignore", ignored_names)
+    course.configure("nb_execution_mode = 'off'", launch=["zip"])
+    course.chapter("lesson", markdown("# Lesson"), code("open('store/CURRENT'), open('rain.db')"))
+    course.toc("*")
+    with closing(sqlite3.connect(course.root / "rain.db")) as database:
+        database.executescript("pragma journal_mode = wal; create table rain (mm)")
+        said = course.build().text
+    with zipfile.ZipFile(course.root / "_build/html/notebooks.zip") as archive:
+        names = set(archive.namelist()) - {"lesson.ipynb"}
+    assert names == (set() if ignored_names else {*store_names, "rain.db", "rain.db-wal"})
+    assert ("store/000004.log is not published" in said) == bool(ignored_names)
