@@ -11,7 +11,7 @@ import re
 import subprocess
 import sys
 from collections import defaultdict
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -74,10 +74,13 @@ def ignored(paths: Iterable[Path], root: Path) -> set[Path]:
     top = repository_top(root)
     real_paths = {path: links_and_target(path, root) for path in paths}
     questions: dict[Path, set[Path]] = defaultdict(set)  # the paths to ask about, by their work tree
+    checkout_around = cache(checkout_of)
     for real_path in set().union(*real_paths.values()):
-        for work_tree, entry in entries_in_work_trees(real_path, top):
+        for work_tree, entry in entries_in_work_trees(real_path, top, checkout_around):
             questions[work_tree].add(entry)
     ignored_entries = {entry for work_tree, entries in questions.items() for entry in ignored_below(work_tree, entries)}
+    if not ignored_entries:
+        return set()
     return {
         path
         for path in paths
@@ -87,19 +90,21 @@ def ignored(paths: Iterable[Path], root: Path) -> set[Path]:
 
 def links_and_target(path: Path, root: Path) -> set[Path]:
     """Return the real path of a file, and of each symbolic link on the way from ``root`` to it. Git follows no links."""
+    if os.path.realpath(path) == str(path):
+        return {path}
     steps = [step for step in (path, *path.parents) if not root.is_relative_to(step)]
     links = {Path(os.path.realpath(step.parent), step.name) for step in steps if os.path.islink(step)}
     return {*links, Path(os.path.realpath(path))}
 
 
-def entries_in_work_trees(path: Path, top: Path) -> list[tuple[Path, Path]]:
+def entries_in_work_trees(path: Path, top: Path, checkout_around: Callable[[Path], Path | None]) -> list[tuple[Path, Path]]:
     """Return each work tree that may ignore a real path, with the entry there: the path, or the inner checkout that holds it."""
     if top.is_relative_to(path):
         return []
-    checkout = checkout_of(path.parent)
+    checkout = checkout_around(path.parent)
     if checkout is None or top.is_relative_to(checkout):
         return [(top, path)] if path.is_relative_to(top) else []
-    return [(checkout, path), *entries_in_work_trees(checkout, top)]
+    return [(checkout, path), *entries_in_work_trees(checkout, top, checkout_around)]
 
 
 def ignored_below(work_tree: Path, paths: Collection[Path]) -> set[Path]:

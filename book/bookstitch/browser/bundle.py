@@ -27,7 +27,7 @@ from bookstitch.config.settings import Settings, importable_from
 from bookstitch.files import files, make_zip
 from bookstitch.messages import translate
 from bookstitch.privacy import data_files
-from bookstitch.privacy.public import public_file
+from bookstitch.privacy.public import may_be_marked_text, public_file
 from bookstitch.problems import BookError
 
 HERE = Path(__file__).parent
@@ -116,7 +116,7 @@ def live_module_names(settings: Settings) -> list[str]:
 
 def own_code(settings: Settings) -> dict[str, bytes]:
     """The figures and the `library_code`, by their paths as modules."""
-    live_code = {name: public_file(settings, path).read_bytes() for path, name in live_modules(settings).items()}
+    live_code = {name: public_bytes(settings, path) for path, name in live_modules(settings).items()}
     return live_code | library_code(settings)
 
 
@@ -133,10 +133,15 @@ def library_code(settings: Settings) -> dict[str, bytes]:
     """`bookstitch_sources`, and the part of this package that works in a browser, by their paths as modules."""
     code = {f"{PACKAGE.name}/{name}": (PACKAGE / name).read_bytes() for name in PORTABLE}
     for path, import_root in library_roots(settings).items():
-        code[path.relative_to(import_root).as_posix()] = public_file(settings, path).read_bytes()
+        code[path.relative_to(import_root).as_posix()] = public_bytes(settings, path)
     if translations := messages.catalog():
         code[f"{PACKAGE.name}/{messages.BROWSER_CATALOG}"] = json.dumps(translations).encode()
     return {**code, f"{PACKAGE.name}/__init__.py": b""}  # the modules that are kept need none of the others
+
+
+def public_bytes(settings: Settings, path: Path) -> bytes:
+    is_plain_module = path.suffix == ".py" and not may_be_marked_text(path)  # nearly every file, so the test has to be quick
+    return (path if is_plain_module else public_file(settings, path)).read_bytes()
 
 
 def zip_content(archive: Path) -> dict[str, bytes]:

@@ -35,8 +35,11 @@ def why_private(settings: Settings, paths: Iterable[Path]) -> dict[Path, str]:
     homes = home_folders(settings)
     reason_by_path = {}
     paths_by_home: dict[Path, list[Path]] = defaultdict(list)
+    reason_by_place = dict.fromkeys(homes, "")
     for path in paths:
-        reason = reason_in_place(settings, path, homes) or reason_in_place(settings, real_path(settings, path), homes)
+        reason = reason_in_place(settings, path, reason_by_place)
+        if not reason and os.path.realpath(path) != str(path):
+            reason = reason_in_place(settings, real_path(settings, path), reason_by_place)
         if reason:
             reason_by_path[path] = reason
         else:
@@ -59,20 +62,21 @@ def real_path(settings: Settings, path: Path) -> Path:
     return settings.root / target.relative_to(real_root) if target.is_relative_to(real_root) else target
 
 
-def reason_in_place(settings: Settings, path: Path, homes: list[Path]) -> str:
+def reason_in_place(settings: Settings, path: Path, reason_by_place: dict[Path, str]) -> str:
     """Return why a path is private whatever git says, or an empty string."""
     if longest_match(settings, settings.private, path):
         return CHOSEN
-    if path in settings.withheld:
-        return settings.withheld[path]
-    own_homes = [home for home in homes if path.is_relative_to(home)]
-    if not own_homes:
-        return OUTSIDE
-    home = max(own_homes, key=lambda folder: len(folder.parts))
-    steps = [step for step in (path, *path.parents) if not home.is_relative_to(step)]
-    if any(map(serves_grading, steps)):
-        return GRADING
-    return HIDDEN if any(step.name.startswith(".") for step in steps) else ""
+    return settings.withheld.get(path) or reason_of_place(path, reason_by_place)
+
+
+def reason_of_place(path: Path, reason_by_place: dict[Path, str]) -> str:
+    """Return why its name or its folders make a path private. ``reason_by_place`` starts with the homes, and keeps each answer."""
+    if path not in reason_by_place:
+        reason = OUTSIDE if path == path.parent else reason_of_place(path.parent, reason_by_place)
+        if reason != OUTSIDE and serves_grading(path):
+            reason = GRADING
+        reason_by_place[path] = reason or (HIDDEN if path.name.startswith(".") else "")
+    return reason_by_place[path]
 
 
 def serves_grading(path: Path) -> bool:

@@ -184,7 +184,9 @@ def private_uses(app: Any) -> dict[Use, str]:
     """Return the uses that would publish a private file, each with the reason why it is private."""
     build = build_of(app.env)
     uses = set(all_uses(app))
-    paths = {path for path in {path for use in uses for path in (use.path, use.entry)} if not build.is_generated(path)}
+    generated_entries = set(filter(build.is_generated, {use.entry for use in uses if use.route != PACKED}))
+    uses = {use for use in uses if use.entry not in generated_entries}
+    paths = {path for use in uses for path in (use.path, use.entry)}
     reason_by_path = privacy.why_private(without_never_listed(build, paths), paths)
     reason_by_use = {use: reason_by_path[use.path] for use in uses if use.path in reason_by_path and not is_page(app.env, use.path)}
     return {

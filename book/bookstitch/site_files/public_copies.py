@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import shutil
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -108,10 +109,10 @@ def finish(app: Any) -> None:
     build = build_of(app.env)
     settings = build.settings
     assignments = [result.demo for result in build.results.values() if is_assignment(result.demo.content)]
-    for name, path, *_ in site_plan.static_files(app):
-        site_path = Path(app.outdir, name)
-        demo = None if build.is_generated(path) else public.read_assignment(settings, path)
-        if demo and site_path.exists():
+    is_generated = cache(build.is_generated)
+    for name, path, _, entry in site_plan.static_files(app):
+        demo = None if is_generated(entry) else public.read_assignment(settings, path)
+        if demo and (site_path := Path(app.outdir, name)).exists():
             site_path.write_bytes(public.public_copy(settings, demo).read_bytes())
             assignments.append(demo)
     notice_by_file = {file_name: notice for page in app.env.bookstitch.values() for file_name, notice in page.assignments.items()}
