@@ -220,8 +220,7 @@ def test_computed_delimiter_withholds_the_notebook(tmp_path: Path, value: str) -
 
 
 def test_module_with_marks_loses_its_solution(tmp_path: Path) -> None:
-    assert published_text(tmp_path, "kit.py", SOLVED, chapters=True) == UNSOLVED
-    assert published_text(tmp_path, "kit.py", SOLVED) == SOLVED
+    assert published_text(tmp_path, "kit.py", SOLVED) == UNSOLVED
 
 
 def test_unreadable_notebook_is_withheld_only_for_its_marks(tmp_path: Path) -> None:

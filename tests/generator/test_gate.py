@@ -13,9 +13,13 @@ from bookstitch.adoption.course import adopt
 from bookstitch.assignments.public_version import public_version
 from bookstitch.browser import bundle
 from bookstitch.config.settings import Settings
+from bookstitch.mystmd import solutions
+from bookstitch.problems import BookError
 from bookstitch.publishing.github_pages import WORKFLOW
+from bookstitch.sphinx_engine import preview
 from coursemaker import PICTURE, Course
 from sitefiles import files_with, site_files
+from test_preview import serving
 from test_privacy import SECRET, append, unlist
 
 pytestmark = pytest.mark.slow
@@ -118,6 +122,17 @@ def test_a_refused_build_takes_the_secret_out_of_the_earlier_site(course):
     assert "lesson.html" in site_files(course.root)
 
 
+def test_the_preview_stops_serving_a_file_that_becomes_private(course):
+    course.write("key.txt", SECRET)
+    course.configure()
+    course.toc("*", text=directive("literalinclude", "key.txt"))
+    with serving(course) as wait_for:
+        wait_for(preview.STATUS, '"activity": ""')
+        course.write(".gitignore", "key.txt")
+        wait_for(preview.STATUS, "key.txt: is included in index.md")
+    assert files_with(course.root, SECRET) == []
+
+
 def test_an_include_may_show_only_the_given_lines_of_a_solved_file(course):
     text_by_file = {
         "a.py": directive("literalinclude", "a.py", ":pyobject: task") + "[Also linked](a.py)\n",
@@ -177,6 +192,21 @@ def test_a_gitignore_in_utf_16_stops_the_build(course, folder):
     outcome = course.command("build")
     assert re.search(r"(?m)\.gitignore: .* save it as UTF-8$", outcome.text)
     assert site_files(course.root) == {}
+
+
+def test_init_lists_no_page_while_a_gitignore_is_in_utf_16(course):
+    (course.root / ".gitignore").write_bytes("lesson.ipynb".encode("utf-16"))
+    with pytest.raises(BookError, match="save it as UTF-8"):
+        adopt(course.root, run=False)
+    assert not (course.root / "_toc.yml").exists()
+
+
+@pytest.mark.parametrize("node", [{"type": "link", "url": "solved.py"}, {"type": "include", "file": "solved.py"}])
+def test_jupyter_book_2_refuses_a_solution_without_any_option(course, node):
+    course.write("solved.py", SOLVED)
+    settings = Settings.make(course.root, course.root / "_build", {})
+    [problem] = solutions.problems_of(settings, course.root / "README.md", {"type": "root", "children": [node]})
+    assert problem.startswith("solved.py: Jupyter Book 2 would publish")
 
 
 @pytest.mark.parametrize("fault", ["notebook", "include", "literalinclude", "raw"])

@@ -357,19 +357,16 @@ def test_a_stepped_figure_a_quiz_and_options_in_comments_reach_the_page(mine: My
     assert "Atelier 1: A" in [node["value"] for node in of_type(mine.tree(), "text")]
 
 
-def test_solutions_are_announced_and_stop_only_a_book_that_asks(mine: MystBook) -> None:
+def test_solutions_stop_a_book_until_they_are_released(mine: MystBook) -> None:
     sheet = mine.saved("01-sheet", ran("### BEGIN SOLUTION\nx = 1\n### END SOLUTION")).read_text("utf8")
     for name in ("page.ipynb", "linked.ipynb"):
         mine.write(name, sheet)
     mine.page("index", f"# Course\n\n[Exam](linked.ipynb)\n\n{marker(1)}")
     mine.edit("myst.yml", "- file: index.md", "- file: index.md\n    - file: page.ipynb")
     names = ["demos/01-sheet.ipynb", "linked.ipynb", "page.ipynb"]
-    assert sorted(re.findall(r"(\S+): Jupyter Book 2 publishes its solutions", mine.built().text)) == names
-    mine.configure(assignments="student")
     assert sorted(fault.partition(": Jupyter Book 2 would publish")[0] for fault in mine.faults()) == names
     mine.configure(assignments="solutions")
     output = mine.built().text
-    assert "publishes its solutions" not in output
     assert sorted(re.findall(r"(\S+): the solutions are published", output)) == names
 
 

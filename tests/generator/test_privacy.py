@@ -276,6 +276,7 @@ def test_a_download_is_the_notebook_that_the_page_shows(course):
     course.chapter("lesson", markdown("{download}`_other.ipynb`"), warning, hidden, colab={"authorship_tag": SECRET})
     course.chapter("_other", code("1") | colab)
     adopt(course.root)
+    append(course, "conf.py", "bookstitch_public = ['_other.ipynb']")
     course.build("-W")
     assert files_with(course.root, SECRET) == []
     assert files_with(course.root, str(course.root)) == []

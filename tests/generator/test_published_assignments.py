@@ -41,7 +41,7 @@ def files_with(course: Course, word: str) -> list[str]:
 def test_solutions_are_in_the_site_only_while_the_teacher_asks(tmp_path: Path) -> None:
     course = Course(tmp_path)
     conf = "nb_execution_mode = 'off'\nexclude_patterns = ['exam.ipynb']\nhtml_theme = 'sphinx_book_theme'"
-    options = {"on_error": "saved", "launch": ["colab"], "repository": "https://github.com/owner/name"}
+    options = {"on_error": "saved", "unlisted": "download", "launch": ["colab"], "repository": "https://github.com/owner/name"}
     conf += "\nhtml_static_path = ['_static']\nhtml_extra_path = ['extra']"
     cells = task("double", "2 * n", "double(1) == 2")
     cells.append(ran("plot()", displayed({"image/svg+xml": PICTURE.replace("<circle", f"<title>{SOLUTION}</title><circle")})))
@@ -78,27 +78,26 @@ def test_book_without_the_assignments_option_hides_solutions_and_prints_a_notice
     header = "---\njupytext: {text_representation: {format_name: myst}}\nkernelspec: {name: python3, display_name: P}\n---"
     course.page("text", f"{header}\n# Text\n```{{code-cell}}\n{cells[2]['source']}\ndouble(1)\n```")
     course.saved("01-sheet", *cells[2:])
-    course.saved("02-lecture", ran("# BEGIN SOLUTION\nshown = 1"))
-    course.toc("page", "text", text=f"{marker(1, 2)}```{{demo}} 1\n:cell: 1\n```")
+    course.toc("page", "text", text=f"{marker(1)}```{{demo}} 1\n:cell: 1\n```")
     for arguments in (["-W"], []):  # the second build reads no page
         lines = [line for line in course.build(*arguments).text.splitlines() if "bookstitch_assignments" in line]
-        assert len(lines) == 2
+        assert len(lines) == 1
         assert "demos/01-sheet.ipynb, page.ipynb, text.md: solutions" in lines[0]
-        assert "demos/02-lecture.ipynb: cell 1: BEGIN SOLUTION has no END" in lines[1]
     assert files_with(course, SOLUTION) == []
     assert files_with(course, HIDDEN) == []
     assert course.outputs("page") == ["42"]
     assert "This output is left out" in course.outputs("index")[-1]
-    assert "shown = 1" in course.body("index").get_text()
-    course.configure(chapters=False, assignments="student")
+    course.saved("02-lecture", ran("# BEGIN SOLUTION\nshown = 1"))
     assert "02-lecture.ipynb: cell 1: BEGIN SOLUTION has no END" in course.command("check").text
 
 
-def test_cache_inside_the_site_is_mentioned(tmp_path: Path) -> None:
+def test_cache_inside_the_site_is_refused(tmp_path: Path) -> None:
     course = Course(tmp_path)
     course.configure("nb_execution_mode = 'off'")
     course.chapter("index", *task("double", "2 * n", "double(1) == 2"))
-    assert "_build/.bookstitch is inside the site" in course.run("sphinx.cmd.build", ".", "_build").text
+    assert "_build/.bookstitch: would have your solutions" in course.run("sphinx.cmd.build", ".", "_build").text
+    assert not (course.root / "_build/index.html").exists()
+    assert course.run("sphinx.cmd.build", ".", "_build/html").status == 0
 
 
 @pytest.fixture(scope="module")

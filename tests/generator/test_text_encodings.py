@@ -114,8 +114,9 @@ def test_a_table_in_another_encoding_is_named(course, name):
     assert f"{name}:4: table.csv is not UTF-8" in outcome.text
 
 
-@other_encodings
-@pytest.mark.parametrize("name", ["requirements.txt", ".gitignore"])
+@pytest.mark.parametrize(
+    ("name", "encoding"), [("requirements.txt", "utf-16"), ("requirements.txt", "cp1252"), (".gitignore", "cp1252")]
+)
 def test_a_list_in_another_encoding_is_named_and_left_as_it_is(course, name, encoding):
     save(course, name, f"numpy\n# {TITLE}\n", encoding)
     content = (course.root / name).read_bytes()
@@ -127,7 +128,7 @@ def test_a_list_in_another_encoding_is_named_and_left_as_it_is(course, name, enc
 
 def test_students_work_that_cannot_be_ignored_is_named_and_ignored_later(course):
     course.write("submitted/ada/sheet.txt", "42")
-    save(course, ".gitignore", "notes\n", "utf-16")
+    save(course, ".gitignore", "café\n", "cp1252")
     assert "so that git ignores submitted" in init(course)
     save(course, ".gitignore", "notes\n", "utf8")
     assert course.command("workflow").status == 0

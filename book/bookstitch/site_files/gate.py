@@ -90,7 +90,7 @@ def absolute(name: str | Path) -> Path:
 def quotes_in(doctree: nodes.document) -> Iterator[tuple[Path, str]]:
     """Yield each file that a listing quotes, with the quotation. A diff quotes a second file, which only its first line names."""
     for listing in doctree.findall(nodes.literal_block):
-        if "source" in listing:
+        if os.path.isfile(listing.get("source", "")):
             text = listing.astext()
             yield absolute(listing["source"]), text
             if listing.get("language") == "udiff" and (old_file := OLD_FILE_OF_DIFF.match(text)):
