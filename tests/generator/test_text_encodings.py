@@ -115,7 +115,7 @@ def test_a_table_in_another_encoding_is_named(course, name):
 
 
 @pytest.mark.parametrize(
-    ("name", "encoding"), [("requirements.txt", "utf-16"), ("requirements.txt", "cp1252"), (".gitignore", "cp1252")]
+    ("name", "encoding"), [("requirements.txt", "utf-16"), ("requirements.txt", "cp1250"), (".gitignore", "cp1250")]
 )
 def test_a_list_in_another_encoding_is_named_and_left_as_it_is(course, name, encoding):
     save(course, name, f"numpy\n# {TITLE}\n", encoding)

@@ -32,7 +32,7 @@ def problems_of(settings: Settings, page: Path, tree: Node) -> list[str]:
 def linked_files(settings: Settings, page: Path, tree: Node) -> Iterator[Path]:
     for node in walk(tree):
         if node["type"] in ("link", "include"):
-            address, _, _fragment = node.get("url", node.get("file", "")).partition("#")
+            address, _, _fragment = (node.get("url") or node.get("file", "")).partition("#")
             name = unquote(address)
             path = settings.root / name[1:] if name.startswith("/") else page.parent / name
             yield Path(os.path.normpath(path))

@@ -116,7 +116,11 @@ def may_be_marked_text(path: Path) -> bool:
 
 def text_as_notebook(path: Path) -> dict[str, Any]:
     """Return a script or a Markdown text as one cell. Raises `ValueError`."""
-    cell = {"cell_type": "code" if is_script(path) else "markdown", "metadata": {}, "source": path.read_text("utf8")}
+    cell: dict[str, Any] = {
+        "cell_type": "code" if is_script(path) else "markdown",
+        "metadata": {},
+        "source": path.read_text("utf8"),
+    }
     notebook = {"cells": [cell], "metadata": {"language_info": {"name": SCRIPT_LANGUAGES.get(path.suffix.lower())}}}
     note_delimiters(notebook, path)
     if fault_in_marks(notebook):
