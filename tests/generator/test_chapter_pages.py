@@ -60,7 +60,8 @@ PICTURES = '![](../a%20dot.svg?raw=true) <img src="../a dot.svg"> ![](/files/../
 @pytest.fixture(scope="module")
 def course(tmp_path_factory: pytest.TempPathFactory) -> Course:
     course = Course(tmp_path_factory.mktemp("pages") / "a [course]")
-    course.configure("nb_execution_mode = 'off'\nexclude_patterns = ['draft.ipynb']\nsource_suffix = {'.Rmd': 'myst-nb'}")
+    conf = "nb_execution_mode = 'off'\nexclude_patterns = ['draft.ipynb']\nsource_suffix = {'.Rmd': 'myst-nb'}"
+    course.configure(conf, unlisted="download")
     for name, (sources, _) in OUTLINES.items():
         course.chapter(name, *map(markdown, sources), minor=0)
     for number, (name, (sources, _)) in enumerate(DEMO_OUTLINES.items(), 101):
