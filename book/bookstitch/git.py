@@ -66,17 +66,24 @@ def is_tracked(path: Path) -> bool:
         return False
 
 
+def tracked_files(root: Path) -> set[Path]:
+    """Return the files that are known to be in a folder's repository."""
+    try:
+        names = run(root, "ls-files", "--recurse-submodules", "-z", ":/").split(b"\0")
+    except GitError:
+        return set()
+    return {Path(os.path.normpath(root / os.fsdecode(name))) for name in names if name}
+
+
 def committed_files(root: Path) -> set[Path]:
     """Return the files below a folder that are known to be as the last commit has them. Git has a link, but not its target."""
     try:
         entries = run(root, "ls-files", "-v", "-z").split(b"\0")
-        changed_names = run(root, "--no-optional-locks", "diff", "--name-only", "--no-renames", "--relative", "-z", "HEAD").split(
-            b"\0"
-        )
+        diff = run(root, "--no-optional-locks", "diff", "--name-only", "--no-renames", "--relative", "-z", "HEAD")
     except GitError:
         return set()
     names = {entry[2:] for entry in entries if entry.startswith(b"H ")}  # git does not look at a file with another tag
-    return {path for name in names.difference(changed_names) if not os.path.islink(path := root / os.fsdecode(name))}
+    return {path for name in names.difference(diff.split(b"\0")) if not os.path.islink(path := root / os.fsdecode(name))}
 
 
 def ignored(paths: Iterable[Path], root: Path) -> set[Path]:

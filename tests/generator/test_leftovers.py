@@ -159,3 +159,51 @@ def test_second_demo_does_not_continue_the_firsts_log(course: Lessons) -> None:
     course.execute()
     assert course.read("demos/shop.log") == "02-second\n"
     assert course.execute() == []
+
+
+def sql(*statements: str, name: str = "shop.db") -> str:
+    lines = [f"print(*database.execute({statement!r}).fetchall(), end='')" for statement in statements]
+    return "; ".join(["import sqlite3", f"database = sqlite3.connect({name!r}, isolation_level=None)", *lines])
+
+
+COUNT = "select count(*) from fruit"
+FILL = ("create table fruit (name)", "insert into fruit values ('pear')")
+
+
+def test_database_that_its_notebook_does_not_make_again_comes_back(course: Lessons) -> None:
+    course.chapter("a", code(f"import os\nif not os.path.exists('data'): os.mkdir('data'); {sql(*FILL)}"), code(sql(COUNT)))
+    course.chapter("b", code(sql("create table if not exists sales (name)", COUNT)))
+    for _ in range(3):
+        course.execute(force=True)
+        assert [course.printed("a"), course.printed("b")] == ["(1,)", "(1,)"]
+
+
+def test_downloaded_database_is_not_fetched_again_for_a_chapter_that_adds_to_it(course: Lessons) -> None:
+    fetch = f"{sql(*FILL, name='../remote.db')}; shutil.move('../remote.db', 'shop.db'); os.mkdir('../fetched')"
+    course.chapter("a", code(f"import os, shutil\nif not os.path.exists('shop.db'): {fetch}"))
+    course.chapter("b", code(sql(FILL[1], COUNT)))
+    for _ in range(2):
+        course.execute(force=True)
+        assert course.printed("b") == "(2,)"
+
+
+def test_chapter_that_clashes_with_a_leftover_runs_again_without_it(course: Lessons) -> None:
+    course.chapter("b", code(sql("create table if not exists fruit (name)", FILL[1], COUNT)))
+    course.execute()
+    course.chapter("a", code(sql(*FILL, COUNT)))
+    course.execute()
+    assert [course.printed("a"), course.printed("b")] == ["(1,)", "(2,)"]
+    assert course.execute() == []
+
+
+def test_list_of_paid_answers_only_gains_what_it_lacks(course: Lessons) -> None:
+    source = """import os
+known = open('answers.txt').read() if os.path.exists('answers.txt') else ''
+for question in QUESTIONS:
+    if question not in known:
+        os.mkdir('../paid-' + question)
+        with open('answers.txt', 'a') as file: file.write(question)"""
+    for questions in ("a", "ab", "abc"):
+        course.chapter("lab", code(source.replace("QUESTIONS", repr(questions))))
+        assert course.execute() == ["lab.ipynb"]
+    assert course.read("answers.txt") == "abc"

@@ -24,6 +24,7 @@ from bookstitch.caching.shell_commands import ADDS, DESTROYS, MAY_CHANGE, OUTPUT
         ("cp sub/a.csv .", {OUTPUTS}),
         ("cp a.csv sub; gunzip -c a.csv", {MAY_CHANGE}),
         ("mv -f a.csv sub", {SWEEPS}),
+        ("cat > run.sh <<'END'\nrm a.csv\nEND\npushd sub; rm a.csv; popd; echo >> a.csv", {ADDS}),
         (["echo", ">", "a.csv"], set()),
     ],
 )

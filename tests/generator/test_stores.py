@@ -83,7 +83,7 @@ def zipped_folders(course: Lessons) -> set[str]:
 
 
 def in_demos(program: str) -> str:
-    return program.replace("orders.db", "demos/orders.db").replace("'orders'", "'demos/orders'")
+    return program.replace("orders.db", "demos/orders.db")
 
 
 @pytest.mark.parametrize("kind", ["demo", "chapter"])
@@ -111,19 +111,30 @@ def test_chapter_that_adds_to_a_demos_database_finds_only_the_demos_data(course:
     assert printed_by_all(course) == ["0", "1"]
 
 
-def test_demos_and_chapters_each_find_the_authors_database_as_she_left_it(course: Lessons, program: str) -> None:
+def test_each_demo_and_each_build_finds_the_authors_database_as_she_left_it(course: Lessons, program: str) -> None:
     for name in ("01-first", "02-second"):
-        course.notebook(name, code(program))
+        course.notebook(name, code(program.replace("orders", "sales")))
     for name in ("a", "b"):
-        course.chapter(name, code(in_demos(program)))
-    run_as_author(course.root / "demos", program)
+        course.chapter(name, code(program))
+    run_as_author(course.root / "demos", program.replace("orders", "sales"))
+    run_as_author(course.root, program)
     course.execute()
     assert printed_by_all(course) == ["1", "1", "1", "2"]
     assert course.execute() == []
-    course.chapter("b", code(in_demos(program)), code("edited = True"))
+    course.chapter("b", code(program), code("edited = True"))
     assert course.execute() == ["a.ipynb", "b.ipynb"]
     assert course.printed("b") == "2"
-    assert run_as_author(course.root / "demos", program) == "1"
+    assert run_as_author(course.root, program) == "1"
+
+
+def test_chapter_finds_what_a_demo_has_added_to_the_authors_store(course: Lessons) -> None:
+    course.notebook("01-shop", code(DURABLE))
+    course.chapter("look", code(in_demos(DURABLE)))
+    run_as_author(course.root / "demos", DURABLE)
+    course.execute()
+    assert printed_by_all(course) == ["1", "2"]
+    assert course.execute() == []
+    assert run_as_author(course.root / ".bookstitch-originals/1/demos", DURABLE) == "1"
 
 
 def test_owner_of_a_store_still_sees_a_chapters_new_file_beside_it(course: Lessons) -> None:

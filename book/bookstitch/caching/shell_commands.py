@@ -25,11 +25,13 @@ TOKEN = re.compile(
       | (?:\\.|"(?:\\.|[^"\\])*"|'[^']*'|[^\s;|&()<>`'"\\])+""",
     re.VERBOSE,
 )
+HERE_DOCUMENT = re.compile(r"""(?<!<)<<-? *["']?(\w+)["']?(.*)\n(?s:.*?)^\t*\1$""", re.MULTILINE)
 PREFIX = re.compile(r"\w+=.*|[{}!]|if|then|elif|else|fi|while|do|done|exec|time|env|sudo|xargs")  # words before a program
 PYTHON = re.compile(r"python[\d.]*")  # it has a tracer of its own
 COMPRESSORS = ("gzip", "gunzip", "bzip2", "bunzip2", "xz", "unxz")
 ACTION_BY_PROGRAM = {
-    **dict.fromkeys(["cat", "head", "tail", "ls", "wc", "grep", "echo", "du", "file", "cd", "pwd", "sleep", "date"], READS),
+    **dict.fromkeys(["cat", "head", "tail", "ls", "wc", "grep", "echo", "du", "file", "pwd", "sleep", "date"], READS),
+    **dict.fromkeys(["cd", "pushd", "popd", "which", "pip", "nvidia-smi"], READS),
     **dict.fromkeys(["rm", "tee", "truncate", "shred", *COMPRESSORS], DESTROYS),
     **dict.fromkeys(["sqlite3", "duckdb"], ADDS),
 }
@@ -40,10 +42,12 @@ def simple_commands(script: str) -> Iterator[tuple[list[str], list[tuple[str, st
     words: list[str] = []
     redirections: list[tuple[str, str]] = []
     operator = ""
-    for token in TOKEN.finditer(script.replace("\\\n", " ") + "\n"):
+    for token in TOKEN.finditer(HERE_DOCUMENT.sub(r"\2", script).replace("\\\n", " ") + "\n"):
         if token["separator"]:
             yield words, redirections
-            words, redirections, operator = [], [], ""
+            words = []
+            redirections = []
+            operator = ""
         elif token["redirection"]:
             operator = token[0]
         elif not token["comment"]:
@@ -92,6 +96,7 @@ def files_of(script: str, folder: str, *, reads_scripts: bool = True) -> list[tu
     """Return an action and a path for each word that may name a file. The list is empty if the script only reads."""
     uses: list[tuple[str, str]] = []
     loop_paths: list[str] = []
+    earlier_folders: list[str] = []
     for words, redirections in simple_commands(script):
         for action, name in redirections + (arguments_of(words) if words else []):
             pattern = os.path.join(glob.escape(folder), name)
@@ -104,8 +109,12 @@ def files_of(script: str, folder: str, *, reads_scripts: bool = True) -> list[tu
             if reads_scripts and name.endswith(".sh") and os.path.isfile(paths[0]):
                 with open(paths[0], encoding="utf8", errors="replace") as file:
                     uses += files_of(file.read(), folder, reads_scripts=False)
-        if words[:1] == ["cd"]:
+        if words[:1] == ["pushd"]:
+            earlier_folders.append(folder)
+        if words[:1] in (["cd"], ["pushd"]):
             folder = os.path.join(folder, words[-1])
+        elif words == ["popd"] and earlier_folders:
+            folder = earlier_folders.pop()
     return uses
 
 

@@ -30,6 +30,7 @@ CELL_OF_IMPORT = re.compile(r"^cell \d+: (?=ModuleNotFoundError)")  # without it
 OR_SAVE = "list the notebook in bookstitch_saved"
 MISSING_MODULE = re.compile(r"No module named '?(?!google(?:\.colab)?(?![\w.]))(\w+)(?![\w.])")  # a whole package, but not Colab's
 LEFTOVER = re.compile(r"already exists|FileExistsError|UNIQUE constraint")
+MISSING_DATA = re.compile(r"no such table|FileNotFoundError|does not exist")
 REMEDIES = {  # by a pattern of the cause; the first match counts
     r"Git LFS": "run `git lfs pull`",
     r"output_limit": "print less, or tag the cell skip-execution, or raise output_limit in the notebook's metadata",

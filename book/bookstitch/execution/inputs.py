@@ -102,7 +102,7 @@ def input_marks(settings: Settings, demo: Notebook, record: RunRecord) -> dict[P
     own_changes = [
         change
         for path, change in watch.changes.items()
-        if change.is_undone or not change.original or path in watch.trace.first_writes
+        if change.is_undone or not change.original or path in watch.trace.first_writes or path in watch.store_files
     ]
     marks = watch.trace.marks({change.path: change.before for change in own_changes})
     for group in untraceable_groups(demo, is_traced=watch.is_traced):

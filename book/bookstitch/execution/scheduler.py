@@ -373,6 +373,20 @@ class Execution:
             with inputs.ignoring_writes_to_neighbours(self.settings) if is_demo else contextlib.nullcontext():
                 self.run_afresh([prerequisite])
         self.run_group(runs)
+        for result in results:
+            if self.clear_obstacles(result) and self.run_counts[result.demo.key] < RUNS_MAX:
+                self.run_afresh([Run(result, "it has failed because of an earlier run's data")])
+
+    def clear_obstacles(self, result: Result) -> bool:
+        """Correct a wrong guess about a leftover. Returns whether the notebook, which has just run, has failed because of that."""
+        cause = "" if result.path.exists() else self.failure_cause(result)
+        if failures.LEFTOVER.search(cause):
+            return self.leftovers.note_clash(result.demo.key)
+        if cause and not failures.MISSING_DATA.search(cause):
+            return False
+        returned_files = self.leftovers.bring_back(result.demo)
+        self.originals.forget(returned_files)
+        return bool(cause and returned_files)
 
     def set_aside_leftovers(self, result: Result) -> None:
         """Clear a notebook's way, and note who has to write that data again. A demo needs no earlier demo."""

@@ -41,8 +41,8 @@ def files_beside_demos(settings: Settings) -> set[Path]:
 def without_stores_of_builds(settings: Settings, paths: set[Path]) -> set[Path]:
     """Leave out the stores that runs have made. With one of those, a reader's first run would be a replay."""
     folders = {folder for folder in {path.parent for path in paths} if stores.is_store_folder(folder, {})}
-    product_by_path = products.load(settings) if folders else {}
-    made_folders = {folder for folder in folders if all(path in product_by_path for path in stores.first_files(folder))}
+    made_files = {path for path, product in products.load(settings).items() if product.is_made} if folders else set()
+    made_folders = {folder for folder in folders if made_files.issuperset(stores.first_files(folder))}
     return {path for path in paths if path.parent not in made_folders}
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable
+from functools import cached_property
 from pathlib import Path
 
 from bookstitch.notebooks.console import say
@@ -21,10 +22,18 @@ class Additions:
         self.watch = watch
         self.key = watch.demo.key
         self.leftovers = watch.originals.leftovers
-        self.found_entries = self.leftovers.current()
+        self.found_entries = watch.found_leftovers
         self.running_wholes: set[Path] = set()
         self.made_wholes: set[Path] = set()  # the leftovers that the run has made from nothing; known after `finish`
         self.note_running(whole for whole in watch.added_files if not whole.exists() or whole in self.found_entries)
+
+    @cached_property
+    def minds_earlier_files(self) -> bool:
+        return writing_code.minds_earlier_files(self.watch.demo)
+
+    @cached_property
+    def holders(self) -> dict[str, str]:
+        return stores.holders()
 
     def can_be_leftover(self, whole: Path) -> bool:
         return self.watch.is_in_project(whole) and "cache" not in self.watch.settings.name(whole).lower()
@@ -66,14 +75,20 @@ class Additions:
             entry = self.found_entries.get(whole)
             if entry and self.leftovers.is_ahead_of_reader(self.key, entry):
                 entries[whole] = entry._replace(writers=[*entry.writers, self.key], is_mixed=True)
+        opened_wholes = {stores.whole_of(path, {}) for path in self.watch.trace.additions} & self.found_entries.keys()
+        self.leftovers.found_by_key[self.key] = {
+            whole for whole in opened_wholes if self.leftovers.is_ahead_of(self.key, self.found_entries[whole].writers)
+        }
         self.leftovers.note(entries, self.running_wholes)
 
     def entry_of_changed(self, whole: Path, changes: list[Change]) -> Leftover | None:
         """Return the entry for a file or a store that the run has changed, or None if that is no leftover."""
         found_entry = self.found_entries.get(whole)
         is_added_to = any(map(self.watch.is_addition, changes))
-        if any(change.is_undone for change in changes) or not (found_entry or is_added_to or whole in self.leftovers.moved_wholes):
+        if any(change.is_undone for change in changes) or not (found_entry or is_added_to or whole in self.leftovers.moves):
             return None
+        if not self.watch.demo.is_chapter and not any(self.watch.has_used(change.path) for change in changes):
+            return None  # a demo beside this one may have written it
         is_continued = is_added_to and self.has_continued(whole)
         if any(change.original for change in changes):
             if not (found_entry and self.key in self.leftovers.new_keys):
@@ -81,17 +96,21 @@ class Additions:
             # The notebook that made it has gone, and this one has come: it was renamed and edited.
             return Leftover(stamp_of(whole), [self.key, *found_entry.writers[1:]], is_mixed=is_continued)
         earlier_writers = found_entry.writers if found_entry else self.makers_of(changes)
+        is_guarded = not found_entry or found_entry.may_be_cache
+        # Code that reads a list, and then adds what the list lacks, keeps a cache.
+        is_filled_in = is_guarded and whole in self.watch.trace.read_before_adding and not stores.is_database(whole)
+        if self.minds_earlier_files and is_filled_in and earlier_writers == [self.key] and not stores.store_of(whole, {}):
+            is_continued = False
         is_mixed = is_continued and self.leftovers.is_ahead_of(self.key, earlier_writers)
         if not self.can_be_leftover(whole) or None in earlier_writers:
-            if is_mixed and whole.is_dir():
-                self.mention(whole, "open a store in the book's folder, or in a temporary one")
+            if is_mixed and (whole.is_dir() or self.can_be_leftover(whole)):
+                self.mention(whole, "work in a temporary folder")
             return None
-        if is_mixed and (process := stores.process_with(whole)):
+        if is_mixed and (process := stores.holder_of(whole, self.holders)):
             self.mention(whole, f"close it in {process}, and build again")
         if not earlier_writers:
             self.made_wholes.add(whole)
-        is_guarded = writing_code.tests_existence(self.watch.sources, whole.name)
-        may_be_cache = is_guarded and not is_continued and whole not in self.leftovers.moved_wholes
+        may_be_cache = self.minds_earlier_files and not is_continued and whole not in self.leftovers.moves
         writers = [key for key in dict.fromkeys([*earlier_writers, self.key]) if key is not None]
         return Leftover(stamp_of(whole), writers, may_be_cache, is_mixed)
 

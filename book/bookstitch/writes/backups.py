@@ -98,7 +98,7 @@ def keep_displaced(settings: Settings, paths: list[Path]) -> Path:
 
 
 def keep_leftover(settings: Settings, paths: list[Path]) -> Path:
-    """Move one file or store away, and return its numbered folder."""
+    """Move files away, and return their numbered folder."""
     folder = numbered_folder(settings, LEFTOVERS, {path: path for path in paths})
     for path in paths:
         target = folder / inner_name(settings, path)

@@ -11,9 +11,12 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
+import textwrap
 import threading
 from collections.abc import Collection, Iterable
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
 
@@ -28,6 +31,7 @@ from bookstitch.notebooks.discovery import Key, Notebook
 from bookstitch.writes import backups, stores, writing_code
 
 LEDGER = "leftovers.json"
+NAMES_CHARS_MAX = 200  # of the list of files in a message
 RUNNING = ""  # in place of a stamp: whatever a killed build has left there is its work
 
 
@@ -36,8 +40,15 @@ class Leftover(NamedTuple):
 
     stamp: str  # of its files, as the last run left them
     writers: list[Key]  # in the order of their runs
-    may_be_cache: bool = False  # its code tests whether it exists, and no later run has added to it
+    may_be_cache: bool = False  # its code minds the files of earlier runs, and no later run has added to it
     is_mixed: bool = False  # a writer has continued data that it should not have found, and has to run again
+
+
+class Move(NamedTuple):
+    """A leftover that has been set aside."""
+
+    creator: Key
+    copy_by_part: dict[Path, Path]
 
 
 def stamp_of(whole: Path) -> str:
@@ -70,7 +81,8 @@ class Leftovers:
         self.lock = threading.Lock()  # notebooks run on several threads
         self.notebooks = {demo.key: demo for demo in notebooks}
         self.position = {key: position for position, key in enumerate(self.notebooks)}
-        self.moved_wholes: set[Path] = set()
+        self.moves: dict[Path, Move] = {}  # of this pass
+        self.found_by_key: dict[Key, set[Path]] = {}  # what each notebook's last run has opened, and should not have found
         self.entries, old_code = read_ledger(settings)
         self.new_keys = self.notebooks.keys() - old_code.keys()
         key_by_code = {self.code_digest(key): key for key in self.new_keys} if old_code else {}
@@ -90,8 +102,15 @@ class Leftovers:
     def current(self) -> dict[Path, Leftover]:
         return unchanged(self.entries)
 
+    @cached_property
+    def tracked_files(self) -> set[Path]:
+        return git.tracked_files(self.settings.root)
+
     def is_data(self, whole: Path) -> bool:
-        return self.entries[whole].writers[0] not in self.notebooks or git.is_tracked(whole)
+        return self.entries[whole].writers[0] not in self.notebooks or not self.tracked_files.isdisjoint(stores.parts_of(whole))
+
+    def is_demo(self, key: Key) -> bool:
+        return key in self.notebooks and not self.notebooks[key].is_chapter
 
     def is_earlier(self, writer: Key | None, notebook: Key) -> bool:
         """Whether a notebook may find what a writer has left. No demo may depend on another."""
@@ -107,43 +126,72 @@ class Leftovers:
         writers = [key for key in entry.writers if key in self.notebooks]
         return self.is_earlier(entry.writers[0], notebook) and self.is_ahead_of(notebook, writers)
 
-    def in_way_of(self, demo: Notebook) -> dict[Path, Leftover]:
-        """Return the leftovers that a notebook seems to use, and must not find."""
-        added_files = writing_code.added_files(demo) if self.entries else set()
-
-        def is_in_way(whole: Path, entry: Leftover) -> bool:
-            if demo.key in entry.writers or whole in added_files:
-                return self.is_ahead_of(demo.key, entry.writers)
+    def is_in_way(self, demo: Notebook, whole: Path, added_files: set[Path]) -> bool:
+        """Whether a notebook seems to use a leftover, and must not find it. `additions` notices the uses that this misses."""
+        entry = self.entries[whole]
+        if demo.key in entry.writers:
+            return True
+        if demo.is_chapter:
             return demo.code_contains(whole.name) and self.is_ahead_of_reader(demo.key, entry)
+        return whole in added_files and demo.code_contains(whole.stem) and self.is_demo(entry.writers[0])
 
-        return {whole: entry for whole, entry in self.current().items() if is_in_way(whole, entry)}
-
-    def can_be_moved(self, whole: Path) -> bool:
-        return not (self.entries[whole].may_be_cache or self.is_data(whole) or stores.process_with(whole))
+    def movable(self, wholes: Iterable[Path]) -> list[Path]:
+        entries = unchanged({whole: self.entries[whole] for whole in wholes})
+        wholes = [whole for whole, entry in entries.items() if not (entry.may_be_cache or self.is_data(whole))]
+        holders = stores.holders() if wholes else {}
+        return [whole for whole in wholes if not stores.holder_of(whole, holders)]
 
     def has_to_repeat(self, notebook: Key) -> bool:
         """Whether a notebook's last run has continued a leftover that can be set aside now."""
-        wholes = [whole for whole, entry in self.entries.items() if entry.is_mixed and notebook in entry.writers]
-        return any(whole in self.current() and self.can_be_moved(whole) for whole in wholes)
+        return bool(self.movable(whole for whole, entry in self.entries.items() if entry.is_mixed and notebook in entry.writers))
 
     def set_aside_for(self, demo: Notebook) -> tuple[set[Key], list[Path]]:
         """Move away the leftovers that a notebook must not find. Returns their writers, and the files that have gone."""
-        writers: set[Key] = set()
-        moved_files: list[Path] = []
-        for whole, entry in self.in_way_of(demo).items():
-            parts = stores.parts_of(whole)
-            if not self.can_be_moved(whole):
-                continue
-            folder = backups.keep_leftover(self.settings, parts)
+        added_files = writing_code.added_files(demo) if self.entries and not demo.is_chapter else set()
+        wholes = self.movable(whole for whole in self.entries if self.is_in_way(demo, whole, added_files))
+        if not wholes:
+            return set(), []
+        parts_by_whole = {whole: stores.parts_of(whole) for whole in wholes}
+        moved_files = [part for parts in parts_by_whole.values() for part in parts]
+        folder = backups.keep_leftover(self.settings, moved_files)
+        for whole, parts in parts_by_whole.items():
+            copy_by_part = {part: folder / backups.inner_name(self.settings, part) for part in parts}
+            self.moves[whole] = Move(self.entries[whole].writers[0], copy_by_part)
             with suppress(OSError):  # it is a file, or the author has other files there
                 whole.rmdir()
-            name = self.settings.name(whole)
-            say(f"bookstitch: {name} starts afresh; the last run's version is {backups.name_in(self.settings, folder, whole)}")
-            writers.update(entry.writers)
-            moved_files += parts
-            self.moved_wholes.add(whole)
-            self.note({}, [whole])
+        names = textwrap.shorten(", ".join(sorted(map(self.settings.name, wholes))), NAMES_CHARS_MAX)
+        say(f"bookstitch: starting afresh with {names}; what the last run left is in {self.settings.name(folder)}")
+        writers = {key for whole in wholes for key in self.entries[whole].writers}
+        self.note({}, set(wholes))
         return writers, moved_files
+
+    def note_clash(self, notebook: Key) -> bool:
+        """Note that a run has failed on data that was there already. Returns whether a leftover may be the cause."""
+        wholes = self.found_by_key.get(notebook, set()) & self.entries.keys()
+        self.note(
+            {
+                whole: self.entries[whole]._replace(
+                    writers=[*self.entries[whole].writers, notebook], may_be_cache=False, is_mixed=True
+                )
+                for whole in wholes
+            }
+        )
+        return self.has_to_repeat(notebook)
+
+    def bring_back(self, demo: Notebook) -> list[Path]:
+        """Give the author the leftovers that a notebook has not made again, since it found some other file. Returns their files."""
+        moves = {whole: move for whole, move in self.moves.items() if move.creator == demo.key}
+        moves = {whole: move for whole, move in moves.items() if not any(part.stat().st_size for part in stores.parts_of(whole))}
+        if not moves or not writing_code.minds_earlier_files(demo):
+            return []
+        for whole, move in moves.items():
+            for part, copy in move.copy_by_part.items():
+                part.parent.mkdir(parents=True, exist_ok=True)
+                shutil.copy2(copy, part)
+            del self.moves[whole]
+            say(f"bookstitch: {self.settings.name(whole)} is back, and is yours now, since its notebook did not make it again")
+        self.note({}, moves)
+        return [part for move in moves.values() for part in move.copy_by_part]
 
     def note(self, entries: dict[Path, Leftover], ended_wholes: Collection[Path] = ()) -> None:
         with self.lock:

@@ -21,6 +21,7 @@ from bookstitch.writes.run_watch import RunWatch
 
 SUSPECT_BYTES_MAX = 500_000_000  # of the copies before one run
 SPARE_BYTES_MAX = 1_000_000_000  # of the further copies, if the run is likely to write unseen
+SPARE_FILES_MAX = 5_000  # of those copies
 FEW_BYTES_MAX = 10_000_000  # of the further copies, if the tracer is likely to see every write
 FILE_SHARE_MIN = 10_000  # a smaller file counts as this many bytes, since each copy takes time
 
@@ -38,7 +39,9 @@ def take(watch: RunWatch) -> None:
 
     def copy_smallest(paths: Iterable[Path], bytes_max: int, *, are_at_risk: bool) -> set[Path]:
         bytes_max = min(bytes_max, shutil.disk_usage(watch.settings.root).free // 2)
-        versions = smallest({path: watch.versions_before[path] for path in paths}, bytes_max)
+        versions = smallest(
+            {path: watch.versions_before[path] for path in paths}, bytes_max, None if are_at_risk else SPARE_FILES_MAX
+        )
         with suppress(NoCopyError):  # the run may well leave them alone
             originals.copy_in_advance(versions, are_at_risk=are_at_risk)
         return set(versions)
@@ -54,16 +57,16 @@ def take(watch: RunWatch) -> None:
         copy_smallest(uncopied_files, FEW_BYTES_MAX, are_at_risk=False)
         return
     uncopied_files -= copy_smallest(uncopied_files, SPARE_BYTES_MAX, are_at_risk=False)
-    originals.link_in_advance({path: authors_versions[path] for path in uncopied_files})
+    originals.link_in_advance({path: authors_versions[path] for path in uncopied_files if path.is_relative_to(watch.settings.root)})
     # Only a copy can show that the run has added to the file of an earlier run.
     product_files = {path for path, version in watch.versions_before.items() if version} - authors_versions.keys()
     copy_smallest(product_files, FEW_BYTES_MAX, are_at_risk=False)
 
 
-def smallest(version_by_path: dict[Path, Version], bytes_left: int) -> dict[Path, Version]:
+def smallest(version_by_path: dict[Path, Version], bytes_left: int, count_max: int | None) -> dict[Path, Version]:
     """Return the versions of as many files as fit into a number of bytes."""
     versions: dict[Path, Version] = {}
-    for version, path in sorted((version, path) for path, version in version_by_path.items() if version):
+    for version, path in sorted((version, path) for path, version in version_by_path.items() if version)[:count_max]:
         bytes_left -= max(version[0], FILE_SHARE_MIN)
         if bytes_left < 0:
             break

@@ -101,7 +101,7 @@ def can_be_undone(whole: Path, changes: list[Change], copies: Copies) -> bool:
     if not any(stores.store_of(change.path, {}) for change in changes):
         return True
     # A later or killed run may have left a log beside a database that a chapter has changed.
-    return {change.path for change in changes}.issuperset(stores.parts_of(whole)) and not stores.process_with(whole)
+    return {change.path for change in changes}.issuperset(stores.parts_of(whole)) and not stores.holder_of(whole, stores.holders())
 
 
 def put_back(settings: Settings, whole: Path, changes: list[Change], copies: Copies) -> str:

@@ -75,6 +75,7 @@ class RunWatch:
         self.versions_before = self.look_at_files()
         last_known_versions = originals.first_versions | {change.path: change.after for change in originals.changes()}
         self.earlier_versions = ({} if self.compares_book else last_known_versions) | self.versions_before  # of the whole book
+        self.found_leftovers = originals.leftovers.current()
         self.added_files = writing_code.added_files(demo)
         self.used_stores: set[Path] = set()  # those that the run has opened, or that its code names
         self.store_files: set[Path] = set()  # the engines' own files, of the stores that the run has changed
@@ -214,8 +215,18 @@ class RunWatch:
             leftovers = self.originals.leftovers
             is_data = stores.whole_of(change.path, self.earlier_versions) in leftovers.entries
             return is_data and self.demo.key not in leftovers.new_keys
-        is_undone_kind = not self.is_redrawn(change) if self.demo.is_chapter else self.is_addition(change)
+        is_undone_kind = not self.is_redrawn(change) if self.demo.is_chapter else self.is_addition_for_itself(change)
         return is_undone_kind and self.is_in_project(change.path)
+
+    def is_addition_for_itself(self, change: Change) -> bool:
+        """Whether a demo has added to a database or a log that no chapter names."""
+        whole = stores.whole_of(change.path, self.earlier_versions)
+        chapters = (notebook for notebook in self.originals.leftovers.notebooks.values() if notebook.is_chapter)
+        return self.is_addition(change) and not any(chapter.code_contains(whole.name) for chapter in chapters)
+
+    def has_used(self, path: Path) -> bool:
+        is_named = path in self.named_files or stores.whole_of(path, {}) in self.added_files
+        return is_named or path in self.store_files or path in self.trace.first_writes
 
     def is_redrawn(self, change: Change) -> bool:
         """Whether the run has drawn a figure anew. The page must show that version, so it stays, as it would in Jupyter."""
@@ -238,7 +249,8 @@ class RunWatch:
         if path in self.trace.first_writes or not change.after:
             return False
         if stores.is_database(path):
-            return bool(change.before) or not self.trace.writing_command_count  # a command may have downloaded it
+            may_be_download = not change.before and self.trace.writing_command_count
+            return self.has_used(path) and not may_be_download
         has_grown = change.before is not None and 0 < change.before[0] < change.after[0]
         backup = has_grown and backups.pending(self.settings).get((path, change.before))
         return bool(backup and backup.is_prefix_of_file())
@@ -281,12 +293,22 @@ class RunWatch:
         self.changes = {change.path: change for versions in versions_by_whole.values() for change in self.changes_of(versions)}
         self.originals.note_changes(self.demo.key, self.changes)
 
+    def original_of(self, path: Path, before: Version) -> Version:
+        """A database that another notebook has downloaded once counts as the author's, so that it need not be fetched again."""
+        leftovers = self.originals.leftovers
+        product = self.originals.product_at(path, before)
+        maker = leftovers.notebooks.get(product.notebook) if product and product.notebook is not None else None
+        is_foreign = maker is not None and maker.key != self.demo.key and path not in self.found_leftovers
+        if maker and is_foreign and self.demo.is_chapter and stores.is_database(path) and writing_code.minds_earlier_files(maker):
+            return before
+        return self.originals.original_of(path, before, self.demo.key)
+
     def changes_of(self, versions: dict[Path, Version]) -> list[Change]:
         """Return the changes of one file or store, from the versions that the run has found."""
         if self.store_files.issuperset(versions):
             originals = self.originals.originals_of_store(versions, self.demo.key)
         else:
-            originals = {path: self.originals.original_of(path, before, self.demo.key) for path, before in versions.items()}
+            originals = {path: self.original_of(path, before) for path, before in versions.items()}
         changes = [Change(path, before, version_of(path), originals[path], False) for path, before in versions.items()]
         is_undone = any(change.original and self.is_put_back(change) for change in changes)
         return [change._replace(is_undone=is_undone) for change in changes]

@@ -73,13 +73,17 @@ def is_database(path: Path) -> bool:
     return False
 
 
-def process_with(whole: Path) -> str:
-    """Return the name and id of a process that has a store or a file open, or an empty string."""
+def holders() -> dict[str, str]:
+    """Return the name and id of a process for the real path of each open file."""
     import psutil
 
-    real_names = {os.path.realpath(part) for part in parts_of(whole)}
+    holder_by_name: dict[str, str] = {}
     for process in psutil.process_iter():
         with suppress(psutil.Error):  # it has ended, or is another user's
-            if any(file.path in real_names for file in process.open_files()):
-                return f"{process.name()} (process {process.pid})"
-    return ""
+            holder_by_name |= {file.path: f"{process.name()} (process {process.pid})" for file in process.open_files()}
+    return holder_by_name
+
+
+def holder_of(whole: Path, holder_by_name: Mapping[str, str]) -> str:
+    """Return which of the `holders` has a store or a file open, or an empty string."""
+    return next(filter(None, (holder_by_name.get(os.path.realpath(part)) for part in parts_of(whole))), "")

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
 
+from bookstitch.caching import shell_commands
 from bookstitch.caching.file_tracer import DATA_READERS, PICTURE_READERS
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import Notebook
@@ -57,8 +58,12 @@ ADDING_CODE = re.compile(
     """,
     re.VERBOSE | re.MULTILINE,
 )
-TEST_OF_EXISTENCE = re.compile(r"\b(?:exists|is_?file)\(|(?:\[|test) (?:! )?-[efs] ")
-COMMAND = re.compile(r"\s*(?:(?:\w+ *= *)?!|%)|system|popen|subprocess")  # the start of a hidden write that is a command
+# Code that tests whether a file exists, or deletes one, may look after what its last run has left.
+MINDS_EARLIER_FILES = re.compile(
+    r"\b(?:exists|is_?(?:file|dir)|unlink|rmtree|os\.remove)\(|FileNotFound|\brm |(?:\[|test) (?:! )?-[defs] "
+)
+SHELL_LINE = re.compile(r"\s*(?:\w+ *= *)?!")
+COMMAND = re.compile(rf"{SHELL_LINE.pattern}|\s*%|system|popen|subprocess")  # the start of a hidden write that is a command
 COMMENT_LINE = re.compile(r"^[ \t]*#.*", re.MULTILINE)
 NAMED_STRING = re.compile(r"""^[ \t]*(\w+) *= *(?:[\w.]*Path\()?(["'][^"'\n]+["'])""", re.MULTILINE)
 
@@ -121,17 +126,14 @@ def added_files(demo: Notebook) -> set[Path]:
     return {Path(os.path.normpath(demo.path.parent / name)) for name in names}
 
 
-def tests_existence(sources: list[str], file_name: str) -> bool:
-    """Whether some code seems to ask if a file exists, by its name or by a variable that has the name."""
-    code = "\n".join(sources)
-    variables = re.findall(rf"^[ \t]*(\w+) *(?:=|<-).*{re.escape(file_name)}", code, re.MULTILINE)
-    mention = re.compile(rf"\b(?:{'|'.join(map(re.escape, [file_name, *variables]))})\b")
-    return any(TEST_OF_EXISTENCE.search(line) and mention.search(line) for line in code.splitlines())
+def minds_earlier_files(demo: Notebook) -> bool:
+    return any(map(MINDS_EARLIER_FILES.search, sources_with_modules(demo)))
 
 
 def is_likely_unseen(sources: list[str], writes: Writes) -> bool:
-    """Whether one of the hidden writes is a command, or may be a call of native code. Otherwise it is likely to be Python's."""
-    has_command = any(COMMAND.match(write) for write in writes.hidden)
+    """Whether one of the hidden writes is a writing command, or may be a call of native code."""
+    commands = [write.partition("!")[2] if SHELL_LINE.match(write) else write for write in writes.hidden if COMMAND.match(write)]
+    has_command = any(shell_commands.files_of(command, os.curdir) for command in commands)
     words = set(re.findall(r"\w+", "\n".join(sources))) if writes.hidden else set()
     return has_command or not words.isdisjoint({*DATA_READERS, *PICTURE_READERS, "pyarrow"})
 
