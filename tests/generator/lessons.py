@@ -8,12 +8,13 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 import bookstitch
+import psutil
 from bookstitch import git
 from bookstitch.config.settings import Settings
 from bookstitch.execution import scheduler
@@ -113,3 +114,15 @@ class Lessons(Course):
             finally:
                 process.kill()
                 self.resume()
+
+    def kill_at_pause(self) -> None:
+        """Execute the notebooks in a process, and kill it and its kernel at `PAUSE`."""
+        with self.paused_process() as (process, kernel_id):
+            kernel = psutil.Process(kernel_id)
+            kernel.suspend()  # or it might notice the loss of its parent, and end first
+            process.kill()
+            process.wait()
+            kernel.kill()
+            with suppress(psutil.NoSuchProcess):
+                while kernel.status() != psutil.STATUS_ZOMBIE:  # until then, its files are open
+                    time.sleep(0.01)

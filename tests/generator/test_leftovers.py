@@ -126,14 +126,7 @@ for name in ('http_cache.db', '.state/answers.db'):
 
 def test_log_of_a_killed_build_is_not_continued(course: Lessons) -> None:
     course.chapter("lab", adding("half"), code(WAYS["logging"].replace("STEM", "last") + PAUSE))
-    with course.paused_process() as (process, kernel_id):
-        kernel = psutil.Process(kernel_id)
-        kernel.suspend()  # or it might notice the loss of its parent, and end first
-        process.kill()
-        process.wait()
-        kernel.kill()
-        while kernel.is_running() and kernel.status() != psutil.STATUS_ZOMBIE:
-            pass
+    course.kill_at_pause()
     shutil.rmtree(course.root / "_build")
     course.chapter("lab", adding("whole"), adding("whole", stem="last"), SHOW)
     course.execute()

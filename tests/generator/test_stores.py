@@ -262,6 +262,15 @@ def test_authors_store_comes_back_whole(course: Lessons, cells: list[str]) -> No
     assert course.execute() == []
 
 
+def test_authors_store_is_kept_whole_if_the_build_is_killed(course: Lessons) -> None:
+    course.chapter("shop", code(DURABLE + PAUSE))
+    run_as_author(course.root, DURABLE)
+    course.kill_at_pause()
+    (course.root / "shop.ipynb").unlink()
+    course.execute()
+    assert run_as_author(course.root / ".bookstitch-originals/1", DURABLE) == "1"
+
+
 def test_rows_in_the_log_of_the_authors_database_are_not_lost(course: Lessons) -> None:
     """The chapter moves those rows into the database's own file, and deletes the log."""
     course.chapter("shop", code(SQLITE), code("database.close()"))

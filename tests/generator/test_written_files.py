@@ -296,12 +296,7 @@ def test_originals_survive_a_killed_build_and_the_loss_of_its_folder(course: Les
         course.write(name, "by hand")
     first_cell = "for name in ('data', 'edited'): open(name + '.csv', 'w').close()"
     course.chapter("lab", code(first_cell), code("open('last' + '.csv', 'w').close()" + PAUSE))
-    with course.paused_process() as (process, kernel_id):
-        kernel = psutil.Process(kernel_id)
-        kernel.suspend()  # or it might notice the loss of its parent, and end first
-        process.kill()
-        process.wait()
-        kernel.kill()
+    course.kill_at_pause()
     shutil.rmtree(course.root / "_build", ignore_errors=True)
     (course.root / "lab.ipynb").unlink()
     course.write("edited.csv", "after the kill")

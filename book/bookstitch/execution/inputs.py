@@ -124,8 +124,9 @@ def input_marks(settings: Settings, demo: Notebook, record: RunRecord) -> dict[P
         other_paths += [path for used_store in watch.used_stores for path in files(used_store) if path not in written_files]
     for path in other_paths:
         marks.setdefault(path, store.OVERTAKEN if watch.may_have_missed_edit(path) else fingerprint(settings, path))
-    for whole in record.made_leftovers:  # the next run would make it from nothing again, whatever it holds by then
-        marks = {path: mark for path, mark in marks.items() if stores.whole_of(path, {}) != whole} | {whole: store.WRITTEN}
+    if record.made_leftovers:  # the next run would make them from nothing again, whatever they hold by then
+        marks = {path: mark for path, mark in marks.items() if stores.whole_of(path, {}) not in record.made_leftovers}
+        marks |= dict.fromkeys(record.made_leftovers, store.WRITTEN)
     return store.without_hashed_inputs(settings, marks, source_fingerprints(settings))
 
 

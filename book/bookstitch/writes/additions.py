@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from functools import cached_property
 from pathlib import Path
 
+from bookstitch.caching.file_tracer import is_engine_file
 from bookstitch.notebooks.console import say
 from bookstitch.notebooks.discovery import Key
 from bookstitch.writes import stores, writing_code
@@ -48,8 +49,8 @@ class Additions:
         self.leftovers.note(entries)
 
     def after_cell(self) -> None:
-        wholes = {stores.whole_of(path, {}) for path in (*self.watch.trace.additions, *self.watch.changes)}
-        databases = {whole for whole in wholes if whole.is_dir() or whole in self.watch.trace.additions}
+        paths = {*self.watch.trace.additions, *filter(is_engine_file, self.watch.changes)} - self.running_wholes
+        databases = {stores.whole_of(path, {}) for path in paths}
         self.note_running(whole for whole in databases if whole in self.found_entries or self.is_new(whole))
 
     def is_new(self, whole: Path) -> bool:
@@ -71,9 +72,9 @@ class Additions:
                 and (entry := self.entry_of_changed(whole, changes))
             ):
                 entries[whole] = entry
-        for whole in {stores.whole_of(path, {}) for path in self.watch.trace.first_reads} - changes_by_whole.keys():
-            entry = self.found_entries.get(whole)
-            if entry and self.leftovers.is_ahead_of_reader(self.key, entry):
+        for whole, entry in self.found_entries.items():
+            is_only_read = whole in self.watch.trace.first_reads and whole not in changes_by_whole
+            if is_only_read and self.leftovers.is_ahead_of_reader(self.key, entry):
                 entries[whole] = entry._replace(writers=[*entry.writers, self.key], is_mixed=True)
         opened_wholes = {stores.whole_of(path, {}) for path in self.watch.trace.additions} & self.found_entries.keys()
         self.leftovers.found_by_key[self.key] = {

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -70,7 +70,7 @@ def settle(
         say("  If one of them is only a notebook's old output, delete it and build again to publish the new version.")
     known_originals = [(change.path, change.original) for change in changes]
     originals = dict.fromkeys([*known_originals, *unexplained_changes(settings, changes, watched_versions)])
-    uncopied_files = keep_originals(settings, [(path, version) for path, version in originals if version], copies, committed_files)
+    uncopied_files = keep_originals(settings, originals, copies, committed_files)
     backups.delete_pending(settings)
     restored_paths = {change.path for undone in undone_wholes.values() for change in undone.changes}
     return list(map(settings.name, restored_paths | undone_wholes.keys())), uncopied_files
@@ -124,14 +124,20 @@ def put_back(settings: Settings, whole: Path, changes: list[Change], copies: Cop
 
 
 def keep_originals(
-    settings: Settings, originals: list[tuple[Path, Version]], copies: Copies, committed_files: set[Path]
+    settings: Settings, originals: Collection[tuple[Path, Version]], copies: Copies, committed_files: set[Path]
 ) -> set[Path]:
     """Apply the second rule, and return the changed files that have no copy."""
     first_versions = first_versions_of(copies)
+    made_files = {path for path, version in originals if not version}
     versions_by_whole: dict[tuple[Path, Version], dict[Path, Version]] = defaultdict(dict)
     for path, version in originals:  # a file may have several originals, if the author has saved it between two runs
-        its_store = stores.store_of(path, first_versions)
-        versions_by_whole[(its_store, None) if its_store else (path, version)].setdefault(path, version)
+        if version and (its_store := stores.store_of(path, first_versions)):
+            if (its_store, None) not in versions_by_whole:  # the journal of a killed build may lack some of its files
+                parts = {its_store, *stores.engine_files(its_store, first_versions)} & first_versions.keys()
+                versions_by_whole[its_store, None] = {part: first_versions[part] for part in parts - made_files}
+            versions_by_whole[its_store, None].setdefault(path, version)
+        elif version:
+            versions_by_whole[path, version][path] = version
     uncopied_files: set[Path] = set()
     still_committed_files = git.committed_files(settings.root) if committed_files and originals else set()
     for (whole, _), versions in versions_by_whole.items():
@@ -141,8 +147,7 @@ def keep_originals(
             path in committed_files and version == first_versions.get(path, version) for path, version in versions.items()
         )
         if all(key in copies for key in versions.items()):
-            unchanged_parts = {part: first_versions[part] for part in stores.parts_of(whole) if part in first_versions}
-            folder = backups.keep_originals(settings, [copies[key] for key in (unchanged_parts | versions).items()])
+            folder = backups.keep_originals(settings, [copies[key] for key in versions.items()])
             outcome = f"its original is {backups.name_in(settings, folder, whole)}"
         elif is_in_git and still_committed_files.issuperset(versions):
             continue
@@ -173,7 +178,8 @@ def unexplained_changes(settings: Settings, changes: list[Change], versions: dic
             continue
         is_product = path in product_by_path and product_by_path[path].has_version(version)
         is_saved_page = path not in paths_at_risk and path.exists() and is_page(path)
-        if not (is_product or is_saved_page or stores.store_of(path, {}) == path.parent):
+        is_engines_work = path not in paths_at_risk and stores.store_of(path, {}) == path.parent
+        if not (is_product or is_saved_page or is_engines_work):
             yield path, version
 
 

@@ -338,7 +338,6 @@ class RunWatch:
             self.find_all_changes()
             self.public_versions = {path: version_of(path) for path in (*self.changes, *self.unexplained_files)}
         else:
-            self.find_stores()
             self.find_changes(self.targets | self.command_files)
 
     def finish(self) -> None:
