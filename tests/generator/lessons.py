@@ -30,12 +30,14 @@ getattr(os, 'makedirs')(os.path.join(signals, f'paused-{os.getpid()}'), exist_ok
 while not os.path.exists(os.path.join(signals, 'resume')): time.sleep(0.01)
 """
 EXECUTE = """
-import pathlib, signal, sys
+import pathlib, sys
 from bookstitch.__main__ import skip_iri_grammar
 skip_iri_grammar()
 from lessons import Lessons
-signal.signal(signal.SIGTERM, lambda *_: sys.exit(3))
-Lessons(pathlib.Path.cwd()).execute()
+try:
+    Lessons(pathlib.Path.cwd()).execute()
+except KeyboardInterrupt:
+    sys.exit(3)
 """
 
 

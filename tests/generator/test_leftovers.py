@@ -200,3 +200,22 @@ for question in QUESTIONS:
         course.chapter("lab", code(source.replace("QUESTIONS", repr(questions))))
         assert course.execute() == ["lab.ipynb"]
     assert course.read("answers.txt") == "abc"
+
+
+def test_renamed_folder_takes_its_leftovers_along(course: Lessons) -> None:
+    course.chapter("week1/lab", adding("a"), SHOW)
+    course.execute()
+    (course.root / "week1").rename(course.root / "week01")
+    assert course.execute() == ["week01/lab.ipynb"]
+    assert course.printed("week01/lab") == "a"
+
+
+def test_other_ways_to_build_on_a_file_start_afresh(course: Lessons) -> None:
+    archive = "with zipfile.ZipFile('all.zip', 'a') as archive: archive.writestr('f', ''); print(len(archive.namelist()))"
+    rotating = "logging.handlers.RotatingFileHandler('r.log', backupCount=9).doRollover(); print(len(glob.glob('r.lo*')))"
+    doubling = "text = open('n.txt').read() * 2\nwith open('n.txt', 'w') as file: print(file.write(text))"
+    course.chapter("a", code("with open('n.txt', 'w') as file: file.write('1')"))
+    course.chapter("b", *map(code, ["import glob, logging.handlers, zipfile", archive, rotating, doubling]))
+    course.execute()
+    course.execute(force=True, only=["b.ipynb"])
+    assert course.printed("b").split() == ["1", "2", "2"]

@@ -232,10 +232,21 @@ def test_edit_stays_while_a_lesson_writes_other_files_and_starts_python(course: 
     course.write("flow.csv", "old")
     course.write("wait.py", PAUSE)
     report = "open('flow.csv').read()\nwith open('report.txt', 'w') as file: file.write('1')"
-    course.chapter("lab", code("!sort flow.csv"), code(f"import sys\n{report}\n!{{sys.executable}} wait.py"))
+    course.chapter("lab", code("!sort flow.csv"), code(f"import sys\n{report}\n!mkdir out; rm -f x\n!{{sys.executable}} wait.py"))
     with course.paused_execution():
         course.write("flow.csv", "edited")
     assert course.read("flow.csv") == "edited"
+
+
+@needs_posix
+def test_file_that_appears_during_one_chapter_is_kept_when_another_destroys_it(course: Lessons) -> None:
+    course.chapter("a", code("!uname"), code(PAUSE))
+    hiding = "import os\nos.getcwd = lambda: '/home/student'"
+    course.chapter("b", code(hiding), code("open('new.txt', 'w').close()"), code("!rm -r scratch"))
+    with course.paused_execution():
+        for name in ("new.txt", "scratch/notes.txt", "scratch/.hidden/key.txt"):
+            course.write(name, "by hand")
+    assert [course.kept_versions(name) for name in ("new.txt", "notes.txt", "key.txt")] == [{"by hand"}] * 3
 
 
 def test_edits_during_a_run_are_never_lost(course: Lessons, capsys: Capture) -> None:

@@ -33,6 +33,7 @@ BACKUP_INDEX = "index"  # in the folder of copies, with a line for each
 LINK_PREFIX = "link-"  # of the name of a copy that is only a hard link
 COPIED_BYTES_MAX = 2_000_000_000  # of all copies; beyond it, a large file that a command may only read is not copied
 SMALL_FILE_BYTES = 1_000_000
+GET_CWD = os.getcwd  # a lesson may replace it, to hide the author's folder from its page
 UNSEARCHED_CODE_MAX = 2000  # a program that calls `eval` in a loop must not fill the memory
 
 # The kinds of lines.
@@ -46,6 +47,7 @@ OUTPUT = "output"  # a command was told to write the file anew
 GROUP = "group"  # from the line's time on, native code may read any file of one of the `file_groups`
 COMMAND = "command"  # another program was started
 WRITING_COMMAND = "writing command"  # that program may write; each start has a line
+ANY_FILE = "*"  # the path of such a line, if the program may write files that it was not given
 KERNEL = "kernel"  # the process is a kernel
 PACKAGES = "packages"  # the path is a folder of the kernel's packages
 
@@ -179,7 +181,7 @@ class Tracer:
             from urllib.parse import unquote, urlsplit
 
             database = unquote(urlsplit(database).path)
-        if not os.getcwd().startswith(self.work_folder):  # a terminal session runs there, in a copy of a watched folder
+        if not GET_CWD().startswith(self.work_folder):  # a terminal session runs there, in a copy of a watched folder
             self.note_fact(GROUP, DATA_FILES)  # SQL can attach further databases
         if database not in ("", ":memory:"):
             for kind in (READ,) if is_read_only else (READ, MODIFY, ADD):
@@ -190,14 +192,15 @@ class Tracer:
         if not self.backup_request:
             return
         shell = load_shell_commands()
-        uses = shell.files_of(shell.script_of(command), os.path.abspath(os.fsdecode(folder or os.curdir)))
+        uses = shell.files_of(shell.script_of(command), absolute(folder or os.curdir))
         uses = [(action, path) for action, path in uses if path != os.devnull]
         if uses:
-            append_to_log(self.log_path, (WRITING_COMMAND, "", None, time.time_ns()))
+            may_write_any_file = any(action == shell.MAY_CHANGE or "$" in path for action, path in uses)
+            append_to_log(self.log_path, (WRITING_COMMAND, ANY_FILE if may_write_any_file else "", None, time.time_ns()))
         for action, top in uses:
             if action == shell.SWEEPS:
                 self.refuse_to_delete_copies(top)
-            for path in visible_files_below(top) if action == shell.SWEEPS else [top]:
+            for path in files_below(top) if action == shell.SWEEPS else [top]:
                 version = version_of(path)
                 if version and action == shell.MAY_CHANGE and not has_room(self.backup_request.partition("\n")[0], version[0]):
                     continue
@@ -205,7 +208,7 @@ class Tracer:
                     self.note_use({shell.ADDS: ADD, shell.OUTPUTS: OUTPUT}.get(action, ARGUMENT), path)
 
     def refuse_to_delete_copies(self, folder: str) -> None:
-        if self.backup_request.startswith(os.path.join(os.path.abspath(folder), "")):
+        if self.backup_request.startswith(os.path.join(absolute(folder), "")):
             problem = f"this would delete the files in {folder} with the build's copies of them; work in a temporary folder"
             raise NoCopyError(errno.EPERM, problem)
 
@@ -215,7 +218,7 @@ class Tracer:
             self.logged_uses.add((kind, name))
 
     def note_use(self, kind: str, raw_path: Any) -> None:
-        path = os.path.abspath(os.fsdecode(raw_path))
+        path = absolute(raw_path)
         if self.is_installed(path):
             return
         folder, file_name = os.path.split(path)
@@ -277,10 +280,10 @@ def command_of(event: str, arguments: tuple[Any, ...]) -> Any:
 
 
 def shelf_uses(event: str, arguments: tuple[Any, ...], caller: FrameType | None) -> list[tuple[str, str]]:
-    """A shelf is a database of up to three files, whichever way its engine writes them."""
+    """A shelf, or a log that rotates, adds to its files whichever way it writes them."""
     if may_precede_write_to_shelf(arguments[0], caller):
         return [(MODIFY, arguments[0]), (ADD, arguments[0])]
-    is_in_python = module_of(caller) == "dbm.dumb"
+    is_in_python = module_of(caller) in ("dbm.dumb", "logging.handlers")
     return [(ADD, path) for kind, path in file_uses(event, arguments) if kind != READ] if is_in_python else []
 
 
@@ -312,7 +315,7 @@ def file_uses(event: str, arguments: tuple[Any, ...]) -> list[tuple[str, str]]:
     elif event == "_winapi.CopyFile2":
         uses += [(READ, path), (REPLACE, arguments[1])]
     elif event == "os.rename":
-        destination = os.path.abspath(os.fsdecode(arguments[1]))
+        destination = absolute(arguments[1])
         for source in files_below(path):
             uses += [(MODIFY, source), (REPLACE, os.path.join(destination, os.path.relpath(source, path)))]
     elif event == "shutil.rmtree":
@@ -328,9 +331,9 @@ def files_below(path: str) -> list[str]:
     return [os.path.join(folder, name) for folder, _, names in os.walk(path) for name in names]
 
 
-def visible_files_below(top: str) -> list[str]:
-    """Leave out hidden folders, such as the `.git` of a clone that a lesson deletes and makes again."""
-    return [path for path in files_below(top) if f"{os.sep}." not in os.path.dirname(path)[len(top) :]]
+def absolute(path: Any) -> str:
+    name = os.fsdecode(path)
+    return os.path.normpath(name if os.path.isabs(name) else os.path.join(GET_CWD(), name))
 
 
 def is_engine_file(path: str | os.PathLike[str]) -> bool:

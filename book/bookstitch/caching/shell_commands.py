@@ -31,7 +31,9 @@ PYTHON = re.compile(r"python[\d.]*")  # it has a tracer of its own
 COMPRESSORS = ("gzip", "gunzip", "bzip2", "bunzip2", "xz", "unxz")
 ACTION_BY_PROGRAM = {
     **dict.fromkeys(["cat", "head", "tail", "ls", "wc", "grep", "echo", "du", "file", "pwd", "sleep", "date"], READS),
-    **dict.fromkeys(["cd", "pushd", "popd", "which", "pip", "nvidia-smi"], READS),
+    **dict.fromkeys(
+        ["cd", "pushd", "popd", "which", "pip", "nvidia-smi", "mkdir", "true", "test", "[", "printf", "cut", "tr", "diff"], READS
+    ),
     **dict.fromkeys(["rm", "tee", "truncate", "shred", *COMPRESSORS], DESTROYS),
     **dict.fromkeys(["sqlite3", "duckdb"], ADDS),
 }

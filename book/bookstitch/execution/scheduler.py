@@ -18,6 +18,7 @@ from __future__ import annotations
 import contextlib
 import logging
 import shutil
+import signal
 import threading
 import time
 from collections import Counter
@@ -126,7 +127,7 @@ def execute(
     """
     all_results = list(all_results)
     results = [result for result in all_results if not result.demo.saved]
-    with lock(settings):
+    with lock(settings), interrupted_by_sigterm():
         shutil.rmtree(settings.cache / "running", ignore_errors=True)  # left by a killed build; no other build is running
         restore.recover(settings)
         execution = Execution(settings, results, force=force, only=only, on_start=on_start, on_end=on_end)
@@ -216,6 +217,16 @@ def hold_lock(path: Path) -> Iterator[None]:
         say("bookstitch: waiting for another build of this book")
         held_lock = file_lock.acquire()
     with held_lock:
+        yield
+
+
+@contextlib.contextmanager
+def interrupted_by_sigterm() -> Iterator[None]:
+    """Treat SIGTERM as Ctrl-C, so that the kernels end and the author's files come back."""
+    takes_over = threading.current_thread() is threading.main_thread() and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+    with contextlib.ExitStack() as stack:
+        if takes_over:
+            stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
         yield
 
 

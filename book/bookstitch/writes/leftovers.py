@@ -25,7 +25,7 @@ from bookstitch.caching import store
 from bookstitch.caching.file_tracer import version_of
 from bookstitch.caching.fingerprints import ORIGINALS, digest
 from bookstitch.config.settings import Settings
-from bookstitch.files import write_atomically
+from bookstitch.files import files, write_atomically
 from bookstitch.notebooks.console import say
 from bookstitch.notebooks.discovery import Key, Notebook
 from bookstitch.writes import backups, stores, writing_code
@@ -69,6 +69,13 @@ def read_ledger(settings: Settings) -> tuple[dict[Path, Leftover], dict[Key, str
     """Return the leftovers that nobody has changed, and a hash of the code of each notebook that the book had."""
     ledger = store.read(settings.root / ORIGINALS / LEDGER)
     entries = {Path(os.path.normpath(settings.root / name)): Leftover(*fields) for name, *fields in ledger.get("leftovers", ())}
+    # The author may have renamed a lesson's folder. A stamp has the times of the files, so it fits no other.
+    missing_entries = {(whole.name, entry.stamp): entry for whole, entry in entries.items() if not whole.exists()}
+    missing_names = {name for name, _ in missing_entries}
+    for path in files(settings.root) if missing_entries else ():
+        for whole in (path, path.parent) if path.name == stores.CURRENT else (path,):
+            if whole.name in missing_names and (entry := missing_entries.get((whole.name, stamp_of(whole)))):
+                entries.setdefault(whole, entry)
     return unchanged(entries), dict(ledger.get("notebooks", ()))
 
 

@@ -25,6 +25,7 @@ class Product(NamedTuple):
     notebook: Key | None = None  # the last one that wrote it
     is_made: bool = True  # False for a file of the author's that a run has changed
     is_answer: bool = False
+    is_guess: bool = False  # it has only appeared during a run, so the author may have saved it
 
     def has_version(self, version: Version) -> bool:
         return version is not None and version[1] == self.modified_ns

@@ -16,6 +16,7 @@ from typing import NamedTuple
 from bookstitch import git
 from bookstitch.caching import store
 from bookstitch.caching.file_tracer import version_of
+from bookstitch.caching.fingerprints import ORIGINALS
 from bookstitch.caching.traces import Version
 from bookstitch.config.settings import Settings
 from bookstitch.files import PAGE_SUFFIXES
@@ -24,6 +25,7 @@ from bookstitch.notebooks.discovery import is_notebook
 from bookstitch.writes import backups, products, stores
 from bookstitch.writes.backups import Backup
 
+LINES_MAX = 20  # of the list of changed files
 JOURNAL = "changes.json"  # beside the pending copies
 
 Copies = Mapping[tuple[Path, Version], Backup]
@@ -139,6 +141,7 @@ def keep_originals(
         elif version:
             versions_by_whole[path, version][path] = version
     uncopied_files: set[Path] = set()
+    lines = []
     still_committed_files = git.committed_files(settings.root) if committed_files and originals else set()
     for (whole, _), versions in versions_by_whole.items():
         if all(has_content(path, version, copies) for path, version in versions.items()):
@@ -157,7 +160,12 @@ def keep_originals(
             outcome = "there is no copy of it"
             uncopied_files.update(versions)
         event = "changed" if os.path.exists(whole) else "was removed"
-        say(f"bookstitch: {settings.name(whole)} {event} while the notebooks ran; {outcome}")
+        lines.append(f"bookstitch: {settings.name(whole)} {event} while the notebooks ran; {outcome}")
+    lines.sort(key=lambda line: ORIGINALS in line)  # the lines that are left out should be those of files with a copy
+    if len(lines) > LINES_MAX:
+        lines[LINES_MAX:] = [f"bookstitch: and {len(lines) - LINES_MAX} more files; look in {ORIGINALS}, and at `git status`"]
+    if lines:
+        say(*lines)
     return uncopied_files
 
 

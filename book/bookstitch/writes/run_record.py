@@ -102,8 +102,9 @@ class RunRecord:
 
     def products(self) -> dict[Path, Product]:
         """Return the files that stay as the run has left them."""
+        key = self.watch.demo.key
         return {
-            path: Product(change.after[1], self.watch.demo.key, path in self.made_files, path in self.answer_files)
+            path: Product(change.after[1], key, path in self.made_files, path in self.answer_files, not self.watch.has_used(path))
             for path, change in self.watch.changes.items()
             if change.after and not change.is_undone
         }

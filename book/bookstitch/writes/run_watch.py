@@ -99,7 +99,7 @@ class RunWatch:
     def is_large_product(self, path: Path) -> bool:
         version = self.earlier_versions.get(path)
         is_large = version is not None and version[0] > LARGE_PRODUCT_BYTES
-        return is_large and self.originals.product_at(path, version) is not None and not stores.store_of(path, {})
+        return is_large and not self.may_be_authors(path, version) and not stores.store_of(path, {})
 
     @property
     def is_traced(self) -> bool:
@@ -215,6 +215,9 @@ class RunWatch:
             leftovers = self.originals.leftovers
             is_data = stores.whole_of(change.path, self.earlier_versions) in leftovers.entries
             return is_data and self.demo.key not in leftovers.new_keys
+        product = self.originals.product_at(change.path, change.before)
+        if product and product.is_guess and change.path not in self.store_files and not stores.is_database(change.path):
+            return False  # it has appeared while another notebook ran, and is probably that notebook's
         is_undone_kind = not self.is_redrawn(change) if self.demo.is_chapter else self.is_addition_for_itself(change)
         return is_undone_kind and self.is_in_project(change.path)
 
@@ -246,10 +249,16 @@ class RunWatch:
             return True
         if path in self.trace.additions:
             return self.trace.additions[path] != change.after
-        if path in self.trace.first_writes or not change.after:
+        if not change.after:
             return False
+        may_be_download = not change.before and self.trace.writing_commands
+        if path in self.added_files and not may_be_download:
+            return True
+        if path in self.trace.first_writes:
+            maker = self.other_maker(path, change.before)
+            is_rewritten = self.demo.is_chapter and self.trace.first_reads.get(path) == change.before
+            return bool(is_rewritten and maker and not writing_code.minds_earlier_files(maker))
         if stores.is_database(path):
-            may_be_download = not change.before and self.trace.writing_command_count
             return self.has_used(path) and not may_be_download
         has_grown = change.before is not None and 0 < change.before[0] < change.after[0]
         backup = has_grown and backups.pending(self.settings).get((path, change.before))
@@ -293,14 +302,23 @@ class RunWatch:
         self.changes = {change.path: change for versions in versions_by_whole.values() for change in self.changes_of(versions)}
         self.originals.note_changes(self.demo.key, self.changes)
 
+    def other_maker(self, path: Path, version: Version) -> Notebook | None:
+        """Return the other notebook that has left this version of a file."""
+        product = self.originals.product_at(path, version)
+        key = product.notebook if product else None
+        return None if key is None or key == self.demo.key else self.originals.leftovers.notebooks.get(key)
+
+    def may_be_authors(self, path: Path, version: Version) -> bool:
+        """Whether a file is hers, or has only appeared while another notebook ran."""
+        product = self.originals.product_at(path, version)
+        return product is None or (product.is_guess and product.notebook != self.demo.key and path not in self.found_leftovers)
+
     def original_of(self, path: Path, before: Version) -> Version:
         """A database that another notebook has downloaded once counts as the author's, so that it need not be fetched again."""
-        leftovers = self.originals.leftovers
-        product = self.originals.product_at(path, before)
-        maker = leftovers.notebooks.get(product.notebook) if product and product.notebook is not None else None
-        is_foreign = maker is not None and maker.key != self.demo.key and path not in self.found_leftovers
-        if maker and is_foreign and self.demo.is_chapter and stores.is_database(path) and writing_code.minds_earlier_files(maker):
-            return before
+        if maker := None if path in self.found_leftovers else self.other_maker(path, before):
+            is_download = self.demo.is_chapter and stores.is_database(path) and writing_code.minds_earlier_files(maker)
+            if is_download or self.may_be_authors(path, before):
+                return before
         return self.originals.original_of(path, before, self.demo.key)
 
     def changes_of(self, versions: dict[Path, Version]) -> list[Change]:
@@ -324,8 +342,10 @@ class RunWatch:
         """A file that has changed during a cell which cannot write it was saved by the author."""
         has_calls = not all(write.lstrip().startswith(("!", "%")) for write in self.writes.hidden)
         may_write_natively = not self.is_traced or (has_calls and file_tracer.GROUP in self.trace.kinds)
-        if not may_write_natively and self.trace.writing_command_count == self.earlier_command_count:
-            self.edited_files |= {path for path, version in self.cell_versions.items() if version_of(path) != version}
+        commands = self.trace.writing_commands[self.earlier_command_count :]
+        if not may_write_natively and file_tracer.ANY_FILE not in commands:
+            changed_files = {path for path, version in self.cell_versions.items() if version_of(path) != version}
+            self.edited_files |= changed_files - self.trace.recent_arguments
             self.suspects -= self.edited_files
 
     def before_cell(self, cell_number: int) -> None:
@@ -333,7 +353,8 @@ class RunWatch:
         self.add_arguments()
         self.clear_edited_suspects()
         self.cell_versions = {path: version_of(path) for path in self.suspects}
-        self.earlier_command_count = self.trace.writing_command_count
+        self.trace.recent_arguments.clear()
+        self.earlier_command_count = len(self.trace.writing_commands)
         if cell_number >= self.first_solution_number and self.public_versions is None:
             self.find_all_changes()
             self.public_versions = {path: version_of(path) for path in (*self.changes, *self.unexplained_files)}
