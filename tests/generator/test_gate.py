@@ -72,7 +72,7 @@ def test_every_route_of_a_private_file_is_refused_at_once_and_one_line_allows_th
     course.chapter("lesson", markdown("# Lesson"), *map(markdown, text_by_file.values()), markdown(marker(1)))
     for name in ("final", "exams/a"):
         unlist(course, name)
-    append(course, "conf.py", "bookstitch_private = ['exams/', '*-key.txt', 'demos/01-exam.ipynb']")
+    append(course, "conf.py", "bookstitch_private = ['**/exams/**/*.*', '*-key.txt', 'demos/01-exam.ipynb']")
     append(course, "conf.py", "html_logo = 'exams/logo.svg'\nhtml_static_path = ['_static']\nhtml_extra_path = ['extra']")
     append(course, "conf.py", "bookstitch_sources = ['kit']\nbookstitch_launch = ['zip']\nexclude_patterns = []")
     names, line = refusal(course)
@@ -238,3 +238,51 @@ def test_the_zip_has_a_store_whole_or_not_at_all(course, ignored_names):
         names = set(archive.namelist()) - {"lesson.ipynb"}
     assert names == (set() if ignored_names else {*store_names, "rain.db", "rain.db-wal"})
     assert ("store/000004.log is not published" in said) == bool(ignored_names)
+
+
+@pytest.mark.parametrize("mark", ["# {} solution", "### {}_SOLUTION", "// {} Solutions", ".. SOLUTION\u00a0{}"])
+def test_loosely_spelled_marks_hide_a_solution(mark):
+    cell = code("\n".join(["given = 1", mark.format("Begin"), SECRET, mark.format("End")]))
+    assert SECRET not in public_version({"cells": [cell]})["cells"][0]["source"]
+
+
+def test_marks_count_in_a_directive_but_not_in_its_listing():
+    listing = markdown(f"````{{tip}}\n```python\n{SOLVED}```\n````\nIt ends at `# END SOLUTION`.")
+    note = markdown(f"```{{note}}\n### BEGIN SOLUTION\n{SECRET}\n### END SOLUTION\n```")
+    assert [SECRET in cell["source"] for cell in public_version({"cells": [listing, note]})["cells"]] == [True, False]
+
+
+@pytest.mark.parametrize("conflict", ["comment", "private"])
+def test_page_that_is_both_listed_and_held_back_stops_the_build_and_leaves_the_site(course, conflict):
+    course.page("exam", f"# Exam\n\n{SECRET}\n")
+    adopt(course.root, run=False)
+    course.build()
+    if conflict == "comment":
+        course.write("_toc.yml", "root: README\nentries:\n- file: lesson\n- glob: e*\n# - file: exam.md\n")
+    else:
+        append(course, "conf.py", "bookstitch_private = ['exam.md']")
+    outcome = course.command("build")
+    assert outcome.status == 1
+    assert "exam.md: " in outcome.text
+    assert files_with(course.root, SECRET) == []
+
+
+def test_copies_exports_and_unrun_outputs_of_an_exam_are_withheld(course):
+    names = ["exam.md~", "Pru\u0308fung/a.csv", "keys/b.csv", "weights.npy"]
+    for name in names:
+        course.write(name, SECRET)
+    course.write("sheet.html", f"<pre>{SOLVED}</pre>")
+    course.chapter("lesson", markdown("# Lesson"), code("# BEGIN SOLUTION\nnp.save('weights', x)\n# END SOLUTION"))
+    course.configure("html_extra_path = ['sheet.html']", run=False, private=["Pr\u00fcfung/", str(course.root / "keys")])
+    course.toc("*", text=" ".join(f"[a]({name})" for name in names))
+    course.build()
+    assert files_with(course.root, SECRET) == []
+
+
+def test_solution_does_not_update_a_display_above_it(course):
+    update = f"# BEGIN SOLUTION\nhandle.update('{SECRET}')\n# END SOLUTION"
+    course.chapter("lesson", markdown("# Lesson"), code("handle = display('waiting', display_id=True)"), code(update))
+    course.configure()
+    course.toc("*")
+    course.build()
+    assert course.outputs("lesson") == ["'waiting'"]

@@ -10,7 +10,7 @@ import hashlib
 import re
 from typing import Any
 
-from bookstitch.assignments.regions import Delimiters, PublicCell, replace_regions, source_of, without_listings
+from bookstitch.assignments.regions import Delimiters, PublicCell, mark_in_comment, replace_regions, source_of, without_listings
 from bookstitch.messages import translate
 
 COMMENT_START = r"^[ \t#%/*=<!;-]*"
@@ -35,6 +35,8 @@ def is_marked(cell: Any, delimiters: Delimiters) -> bool:
     if any(grading_of(cell).get(flag) for flag in ("solution", "grade", "task")):
         return True
     text = source_of(cell) if cell["cell_type"] == "code" else without_listings(source_of(cell))
+    if "solution" in text.lower() and {"BEGIN SOLUTION", "END SOLUTION"} <= set(map(mark_in_comment, text.split("\n"))):
+        return True
     course_marks = [re.escape(spelling) for spellings in delimiters.values() for spelling in spellings if spelling]
     return any(re.search(COMMENT_START + mark, text, re.MULTILINE) for mark in (MARK, *course_marks))
 

@@ -7,6 +7,9 @@ import textwrap
 from collections.abc import Mapping
 from typing import Any, Literal, NamedTuple
 
+FENCE = re.compile(r" *(?P<fence>`{3,}|~{3,})(?P<info>[^`]*)")
+SHORT_COMMENT = re.compile(r"\s*(?:#+|//+|%+|--|\.\.)([\w\s]{1,40})[#\s]*")
+
 Delimiters = Mapping[str, list[str]]
 """A course's own spellings of marks, by the usual ones."""
 
@@ -30,7 +33,14 @@ def has_mark(line: str, mark: str, delimiters: Delimiters) -> bool:
     spellings = filter(None, [mark, *delimiters.get(mark, ())])
     if any(spelling in line for spelling in spellings):
         return True
-    return line.lstrip().startswith("#") and line.strip("# \t\r").upper().split() == mark.split()
+    return mark_in_comment(line) == mark
+
+
+def mark_in_comment(line: str) -> str:
+    """Return the usual spelling of a short comment such as `# begin_solution`, or an empty string for any other line."""
+    comment = SHORT_COMMENT.fullmatch(line)
+    words = re.split(r"[\s_]+", comment[1].upper().replace("SOLUTIONS", "SOLUTION").strip()) if comment else []
+    return " ".join(sorted(words, key=lambda word: word not in ("BEGIN", "END")))
 
 
 def replace_regions(source: str, name: str, stub: str | None = "", delimiters: Delimiters | None = None) -> str:
@@ -64,4 +74,17 @@ def indentation(line: str) -> str:
 
 def without_listings(markdown: str) -> str:
     """Return a text without its fenced code, in which a lesson about grading may quote the marks."""
-    return re.sub(r"(?ms)^ *(```|~~~).*?^ *\1", "", markdown)
+    lines = []
+    fences: list[str] = []  # of the directives around the line, and of its listing
+    is_in_listing = False
+    for line in markdown.split("\n"):
+        fence = FENCE.fullmatch(line)
+        if fence and fences and not fence["info"].strip() and fence["fence"].startswith(fences[-1]):
+            fences.pop()
+            is_in_listing = False
+        elif fence and not is_in_listing:
+            fences.append(fence["fence"])
+            is_in_listing = not fence["info"].startswith("{") or fence["info"].startswith("{code")
+        elif not is_in_listing:
+            lines.append(line)
+    return "\n".join(lines)

@@ -38,6 +38,7 @@ class LateOutputClient(WidgetClient):
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
         self.run_by_request: dict[str, CellRun] = {}
+        self.has_begun_solution = False
 
     def papermill_execute_cells(self) -> None:
         self.kc.iopub_channel.listener = self.take_late_message
@@ -62,6 +63,9 @@ class LateOutputClient(WidgetClient):
 
     def begin_run(self, request_id: str, cell_index: int) -> CellRun:
         self.run_by_request[request_id] = CellRun(cell_index)
+        if not self.has_begun_solution and self.recording.may_be_secret(self.nb.cells[cell_index]):
+            self.has_begun_solution = True
+            self._display_id_map.clear()  # or a solution could update a display above it
         if self.recording.is_assignment or withholds_output(self.nb.cells[cell_index]):
             for run in self.run_by_request.values():
                 run.takes_late_output = False

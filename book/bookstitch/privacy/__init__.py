@@ -7,6 +7,8 @@ the help of `import_path`, and `solution_files` those of an assignment. `leaks` 
 from __future__ import annotations
 
 import os
+import re
+import unicodedata
 from collections import defaultdict
 from collections.abc import Iterable
 from pathlib import Path
@@ -23,6 +25,7 @@ OUTSIDE = "it lies outside the book"
 IGNORED = "git ignores it"
 HIDDEN = "it is hidden"
 
+EDITORS_COPY = re.compile(r".*(~|\.orig)|#.*#")  # of a file that may be private, or have a solution
 STUDENTS_WORK = {"submitted", "autograded", "submissions", "gradebook.db"}
 NBGRADER_FOLDERS = {"feedback", "solution", "source_with_tests", "exchange"}  # these lie beside `source`
 
@@ -75,7 +78,7 @@ def reason_of_place(path: Path, reason_by_place: dict[Path, str]) -> str:
         reason = OUTSIDE if path == path.parent else reason_of_place(path.parent, reason_by_place)
         if reason != OUTSIDE and serves_grading(path):
             reason = GRADING
-        reason_by_place[path] = reason or (HIDDEN if path.name.startswith(".") else "")
+        reason_by_place[path] = reason or (HIDDEN if path.name.startswith(".") or EDITORS_COPY.fullmatch(path.name) else "")
     return reason_by_place[path]
 
 
@@ -92,6 +95,8 @@ def is_public_by_choice(settings: Settings, path: Path) -> bool:
     """Whether `bookstitch_public` names a file, and more exactly than `bookstitch_private` does."""
     if not settings.public:
         return False
+    if f"/{settings.name(path)}" in set(settings.public) - set(settings.private):  # no pattern is as exact, however long
+        return True
     # `data/` does not mean `data/.env` or `data/submitted`: an entry has to spell those out.
     steps = [step for step in (path, *path.parents) if not settings.root.is_relative_to(step)]
     guarded_names = {step.name for step in steps if step.name.startswith(".") or serves_grading(step)}
@@ -101,12 +106,14 @@ def is_public_by_choice(settings: Settings, path: Path) -> bool:
 
 def longest_match(settings: Settings, entries: Iterable[str], path: Path) -> int:
     """Return the length of the longest entry of an option that names a file or one of its folders, or 0."""
+    entries = (entry.replace(f"{settings.root}{os.sep}", "/", 1) for entry in entries)  # a file manager copies the whole path
     return max((len(entry) for entry in entries if is_named_by(entry, settings.name(path))), default=0)
 
 
 def is_named_by(entry: str, name: str) -> bool:
     """Whether an entry matches a file's name as a line of `.gitignore` would, but in any case, and with literal brackets too."""
-    pattern = entry.strip().replace("\\", "/").casefold()
+    pattern = unicodedata.normalize("NFC", entry).strip().replace("\\", "/").casefold()
+    name = unicodedata.normalize("NFC", name)  # macOS may store an accent apart from its letter
     if pattern.startswith("./"):
         pattern = pattern.removeprefix(".")
     is_literal_match = f"{name.casefold()}/".startswith(pattern.strip("/") + "/")

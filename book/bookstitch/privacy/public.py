@@ -30,6 +30,8 @@ SAME_ADDRESS = "same-address"  # the cache's folder for the copies that keep the
 REMOVING_TAGS = {"remove-cell", "remove_cell"}
 SCRIPT_LANGUAGES = {".py": "python", ".r": "r", ".jl": "julia", ".m": "matlab", ".java": "java", ".c": "c", ".cpp": "c++"}
 SCRIPT_LANGUAGES |= {".h": "c", ".js": "javascript", ".rs": "rust", ".scala": "scala", ".sh": "bash", ".sql": "sql"}
+SCRIPT_LANGUAGES |= {".ts": "javascript", ".go": "c", ".cs": "c", ".hpp": "c++", ".f90": "fortran", ".tex": "latex"}
+MARKED_TEXT_SUFFIXES = (".md", ".rst", ".qmd", ".rmd")
 
 
 def assignment_mode(settings: Settings, demo: Notebook) -> str:
@@ -89,12 +91,19 @@ def read_assignment(settings: Settings, path: Path) -> Notebook | None:
             demo = read_notebook(settings, path, name)
         elif may_be_marked_text(path):
             demo = Notebook(name, path, text_as_notebook(path))
+        elif path.suffix == ".html" and settings.assignments != "solutions" and is_export_with_solution(path):
+            return Notebook(name, path, empty_notebook(), read_error="is an export with a solution, which cannot be taken out")
         else:
             return None
     except ValueError as error:
         has_marks = SIGNS_OF_MARKS.search(ascii_bytes(path))
         return Notebook(name, path, empty_notebook(), read_error=str(error)) if has_marks else None
     return demo if is_assignment(demo.content) else None
+
+
+def is_export_with_solution(path: Path) -> bool:
+    content = path.read_bytes() if os.path.isfile(path) and os.access(path, os.R_OK) else b""
+    return all(mark in content for mark in (b"# BEGIN SOLUTION", b"# END SOLUTION", b"<pre"))
 
 
 def is_script(path: Path) -> bool:
@@ -107,11 +116,15 @@ def ascii_bytes(path: Path) -> bytes:
 
 
 def may_be_marked_text(path: Path) -> bool:
-    """Whether a script or a Markdown text is worth reading for marks. A library has hundreds that are not."""
-    if not (is_script(path) or path.suffix == ".md") or not os.path.isfile(path) or not os.access(path, os.R_OK):
+    """Whether a script or a page's text is worth reading for marks. A library has hundreds that are not."""
+    if (
+        not (is_script(path) or path.suffix.lower() in MARKED_TEXT_SUFFIXES)
+        or not os.path.isfile(path)
+        or not os.access(path, os.R_OK)
+    ):
         return False
     content = ascii_bytes(path)
-    return b"SOLUTION" in content or b"BEGIN " in content or bool(delimiters_for(path))
+    return b"SOLUTION" in content.upper() or b"BEGIN " in content or bool(delimiters_for(path))
 
 
 def text_as_notebook(path: Path) -> dict[str, Any]:
@@ -119,7 +132,7 @@ def text_as_notebook(path: Path) -> dict[str, Any]:
     cell: dict[str, Any] = {
         "cell_type": "code" if is_script(path) else "markdown",
         "metadata": {},
-        "source": path.read_text("utf8"),
+        "source": path.read_text("utf-8-sig"),
     }
     notebook = {"cells": [cell], "metadata": {"language_info": {"name": SCRIPT_LANGUAGES.get(path.suffix.lower())}}}
     note_delimiters(notebook, path)

@@ -27,8 +27,9 @@ from bookstitch.privacy import public
 from bookstitch.problems import BookError
 from bookstitch.rendering.links import SITE_BUILDERS, is_page
 from bookstitch.site_files import linked_files, private_pages, site_plan
-from bookstitch.site_files.site_update import SiteUpdate
+from bookstitch.site_files.site_update import SiteUpdate, withdraw
 from bookstitch.stitching.build_state import Build, build_of, page_of
+from bookstitch.writes import record
 
 # The routes into the site. Each completes the sentence "It is ... in lesson.md", or "... in html_static_path".
 INCLUDED = "included"  # the page shows its text
@@ -42,7 +43,17 @@ SOLVED = "it has a solution"
 GENERATED_SUFFIXES = {*PICTURE_SUFFIXES, ".css", ".js", ".mjs", ".map", ".woff", ".woff2", ".ttf", ".html", ".md", ".rst"} - {
     ".pdf"
 }
-HARMLESS_NAMES = {".nojekyll", ".well-known", ".htaccess", ".buildinfo", ".gitignore", ".gitkeep", ".DS_Store", "Thumbs.db"}
+HARMLESS_NAMES = {
+    ".nojekyll",
+    ".well-known",
+    ".htaccess",
+    ".buildinfo",
+    ".gitignore",
+    ".gitkeep",
+    ".DS_Store",
+    "Thumbs.db",
+    "desktop.ini",
+}
 MODULE_SUFFIXES = (".py", ".pyi", ".so", ".pyd")
 OLD_FILE_OF_DIFF = re.compile(r"--- ((?:/|\w:\\).+)")
 LOADED_CODE = re.compile(r"""^:?load: *["']?([^"'\r\n]*[^"'\s])""", re.MULTILINE)  # an option of MyST-NB's `code-cell`
@@ -68,7 +79,9 @@ def on_read(app: Any, doctree: nodes.document) -> None:
     included_paths = {path for path in read_paths if path.suffix not in MODULE_SUFFIXES}
     if read_paths != included_paths:
         shown_paths = {absolute(name) for name in {node.source for node in doctree.findall()} if name}
-        included_paths |= read_paths if "sphinx.ext.viewcode" in app.extensions else read_paths & shown_paths
+        if "sphinx.ext.viewcode" in app.extensions:
+            shown_paths |= {path for path in read_paths if path.suffix == ".py"}
+        included_paths |= read_paths & shown_paths
     quotes = list(quotes_in(doctree))
     page.solved_files = {path for path in included_paths if shows_solution(build.settings, path)}
     page.solved_files |= {path for path, text in quotes if shows_solution(build.settings, path, text)}
@@ -112,7 +125,7 @@ def shows_solution(settings: Settings, path: Path, quote: str | None = None) -> 
         return False
     if quote is None or demo.read_error or not public.is_script(path):
         return True
-    secret_lines = bare_lines(path.read_text("utf8")) - bare_lines(public.public_copy(settings, demo).read_text("utf8"))
+    secret_lines = bare_lines(path.read_text("utf-8-sig")) - bare_lines(public.public_copy(settings, demo).read_text("utf8"))
     return not secret_lines.isdisjoint(bare_lines(quote))
 
 
@@ -131,7 +144,7 @@ def guard(app: Any) -> None:
     if not reason_by_use:
         return
     if not build.dry:
-        SiteUpdate(app).withdraw({use.path for use in reason_by_use})
+        withdraw(settings, Path(app.outdir), SiteUpdate(app).record, {use.path for use in reason_by_use})
     problems = [
         f"{settings.name(use.path)}: is {use.route} in {use.where}, but {reason}" for use, reason in sorted(reason_by_use.items())
     ]
@@ -218,6 +231,7 @@ def is_meant(env: Any, use: Use, reason: str, entry_reason: str | None) -> bool:
         return False
     if use.route == COPIED:
         is_harmless = not HARMLESS_NAMES.isdisjoint(steps) or (reason == privacy.IGNORED and is_made_by_tool(env, path))
+        is_harmless |= reason == privacy.HIDDEN and path.suffix in (".css~", ".js~")
         return is_harmless or reason == entry_reason  # an option may name `../shared`, or a folder that a tool fills
     if reason == privacy.HIDDEN:
         return use.route == USED or not git.ignored([path], settings.root) or path.suffix in GENERATED_SUFFIXES
@@ -225,4 +239,7 @@ def is_meant(env: Any, use: Use, reason: str, entry_reason: str | None) -> bool:
 
 
 def is_made_by_tool(env: Any, path: Path) -> bool:
-    return path.suffix.lower() in GENERATED_SUFFIXES or path in linked_files.files_written_by_cells(env)
+    if path.suffix.lower() in GENERATED_SUFFIXES or path in linked_files.files_written_by_cells(env):
+        return True
+    build = build_of(env)
+    return any(path in record.files_written(build.settings, result) for result in build.results.values() if result.demo.saved)

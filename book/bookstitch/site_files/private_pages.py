@@ -24,8 +24,11 @@ from bookstitch.privacy.public import read_assignment
 from bookstitch.privacy.solution_files import answer_files
 from bookstitch.problems import BookError
 from bookstitch.site_files.page_discovery import entries_of, exact_pattern
+from bookstitch.site_files.site_record import SiteRecord
+from bookstitch.site_files.site_update import withdraw
 from bookstitch.stitching.build_state import Build
 
+COMMENTED = "a pattern in _toc.yml lists it, but a comment there leaves it out; delete the comment, or narrow the pattern"
 EXPORT_SUFFIXES = (".html", ".slides.html", ".pdf", ".tex", ".docx", ".ipynb.bak")
 EXPORTED_SCRIPT = re.compile(rb"^# In\[", re.MULTILINE)  # nbconvert's mark of a cell
 ORPHAN = re.compile(rb"""^\s*(:orphan:|"?orphan"?: *true)""", re.MULTILINE | re.IGNORECASE)  # a page that is unlisted on purpose
@@ -51,12 +54,17 @@ def hold_back(app: Any, config: Any, build: Build) -> None:
         reason_by_page = {
             path: reason for path, reason in reason_by_page.items() if (path.suffix, reason) != (".rst", privacy.IGNORED)
         }
+    reason_by_conflict = dict.fromkeys(commented_but_matched(settings, site_map) & candidates if site_map else (), COMMENTED)
     for path in named_pages(settings, {config.root_doc, *(site_map or ())}, candidates, set(reason_by_page)):
         reason = reason_by_page.pop(path)
         if reason == privacy.CHOSEN:
-            raise BookError([f"{settings.name(path)}: is in the table of contents, but {reason}; take it out of one of them"])
-        if reason != privacy.UNLISTED:
+            reason_by_conflict[path] = f"is in the table of contents, but {reason}; take it out of one of them"
+        elif reason != privacy.UNLISTED:
             build.private_by_rule[path] = reason
+    if reason_by_conflict:
+        if not build.dry and (record := SiteRecord.load(settings, Path(app.outdir))):
+            withdraw(settings, Path(app.outdir), record, set(reason_by_conflict))
+        raise BookError(f"{settings.name(path)}: {reason}" for path, reason in sorted(reason_by_conflict.items()))
     config.exclude_patterns = [*config.exclude_patterns, *(exact_pattern(settings, path) for path in sorted(reason_by_page))]
     build.excluded_pages = reason_by_page
 
@@ -80,6 +88,12 @@ def left_out_of(settings: Settings, site_map: Any, lessons: set[Path]) -> set[Pa
     for pattern in site_map.globs():
         paths -= {path for path in paths if any(patmatch(name, pattern) for name in names_of(settings, path))}
     return paths
+
+
+def commented_but_matched(settings: Settings, site_map: Any) -> set[Path]:
+    patterns = site_map.globs()
+    paths = toc_file.withdrawn_pages(settings.root, only_commented=True) if patterns else set()
+    return {path for path in paths if any(patmatch(name, pattern) for name in names_of(settings, path) for pattern in patterns)}
 
 
 def names_of(settings: Settings, page: Path) -> set[str]:

@@ -23,6 +23,7 @@ from sphinx.util import logging
 from bookstitch import advice, privacy
 from bookstitch.caching import store
 from bookstitch.caching.fingerprints import digest, fingerprint
+from bookstitch.config.settings import Settings
 from bookstitch.files import file_stamp
 from bookstitch.publishing import extension as publishing
 from bookstitch.publishing import jupyterlite, notebook_links
@@ -47,6 +48,28 @@ def mention_held_back(app: Any, reason_by_name: dict[str, str]) -> None:
     if len(lines) > HELD_BACK_LINES_MAX:
         lines[HELD_BACK_LINES_MAX:] = [f"  and more, which `{advice.command_for(Path(app.srcdir), 'files')}` lists"]
     tell(app, lines)
+
+
+def withdraw(settings: Settings, site: Path, record: SiteRecord, secret_paths: set[Path]) -> None:
+    """Delete the build's files if they may hold one of these files, or a private one. Even the search or a PDF may have it."""
+    sources = {Path(os.path.normpath(settings.root / name)) for name in record.reasons_by_source()}
+    if not sources or sources & secret_paths or privacy.why_private(settings, sources):
+        delete(site, {*record.origins, *record.other_files})
+        replace(record, origins={}, other_files=[], layout="").save(settings, site)
+
+
+def delete(site: Path, names: Iterable[str]) -> None:
+    for name in names:
+        path = Path(os.path.normpath(site / name))
+        if site not in path.parents:
+            continue
+        if name == jupyterlite.FOLDER and path.is_dir():
+            shutil.rmtree(path)
+        elif os.path.isfile(path):
+            path.unlink()
+        with suppress(OSError):  # the first folder that is not empty
+            for folder in path.relative_to(site).parents[:-1]:
+                (site / folder).rmdir()
 
 
 class SiteUpdate:
@@ -87,7 +110,7 @@ class SiteUpdate:
         for path in assets:
             origins.setdefault(f"_static/{path.name}", [])
         origins |= self.extras()
-        self.delete(old_record.origins.keys() - origins.keys() if is_intact else old_names - page_files.keys())
+        delete(self.site, old_record.origins.keys() - origins.keys() if is_intact else old_names - page_files.keys())
         # The record names the files before they are written, so that the next build can delete them if this one is killed.
         self.record.origins = origins
         self.record.other_files = [*(old_record.other_files if is_intact else ()), *site_plan.copies_of_sources(self.app)]
@@ -99,15 +122,8 @@ class SiteUpdate:
         self.page_stamps = incremental.page_stamps(self.app)
         outdated_pages = [docname for docname, stamp in self.page_stamps.items() if self.old_page_stamps.get(docname) != stamp]
         if outdated_pages and self.app.tags.has(PREVIEW):
-            self.delete(self.extras())
+            delete(self.site, self.extras())
         return outdated_pages
-
-    def withdraw(self, secret_paths: set[Path]) -> None:
-        """Delete the build's files if they may hold one of these files, or a private one. Even the search or a PDF may have it."""
-        sources = {Path(os.path.normpath(self.settings.root / name)) for name in self.record.reasons_by_source()}
-        if not sources or sources & secret_paths or privacy.why_private(self.settings, sources):
-            self.delete({*self.record.origins, *self.record.other_files})
-            replace(self.record, origins={}, other_files=[], layout="").save(self.settings, self.site)
 
     def extras(self) -> Origins:
         """Return JupyterLite, the zip and the PDFs. A preview makes none, and keeps the old ones only while they are public."""
@@ -174,19 +190,6 @@ class SiteUpdate:
             for path in (Path(folder, name) for name in file_names):
                 stamps[path.relative_to(self.site).as_posix()] = file_stamp(path)
         return stamps
-
-    def delete(self, names: Iterable[str]) -> None:
-        for name in names:
-            path = Path(os.path.normpath(self.site / name))
-            if self.site not in path.parents:
-                continue
-            if name == jupyterlite.FOLDER and path.is_dir():
-                shutil.rmtree(path)
-            elif os.path.isfile(path):
-                path.unlink()
-            with suppress(OSError):  # the first folder that is not empty
-                for folder in path.relative_to(self.site).parents[:-1]:
-                    (self.site / folder).rmdir()
 
     def files_of_unrecorded_site(self) -> list[str]:
         """Return what a build without a record has left: the pages that its search or its sources name, and their files."""

@@ -27,6 +27,7 @@ WRITING_CODE = re.compile(
     | ["']([^"'\n]+)["']\)\.write_(?:text|bytes)\(
     | (?:save|write(?!_text|_bytes)|export|sink_|dump|tofile|urlretrieve|\.to_)[\w.]{0,20}
       \(\s*(?:[\w.]+,\s*)?(?:\w+\ ?=\ ?)?[rf]?["']([^"'\n]+\.[A-Za-z]\w*)["']\s*[,)]
+    | (?:\bsavefig|(?<=np\.)savez?)\(\s*["']([\w/-]+)["']\s*[,)]
 
     # Writes that the tracer sees or that go into `stores`, and commands that leave the book's files alone.
     | \b(?:dump|tofile|touch|mkdir|makedirs|unlink|urlretrieve|extractall|write_text|write_bytes)\(
@@ -64,6 +65,7 @@ MINDS_EARLIER_FILES = re.compile(
 )
 SHELL_LINE = re.compile(r"\s*(?:\w+ *= *)?!")
 COMMAND = re.compile(rf"{SHELL_LINE.pattern}|\s*%|system|popen|subprocess")  # the start of a hidden write that is a command
+ADDED_SUFFIXES = {"savefig": ".png", "save": ".npy", "savez": ".npz"}  # to a name without one
 COMMENT_LINE = re.compile(r"^[ \t]*#.*", re.MULTILINE)
 NAMED_STRING = re.compile(r"""^[ \t]*(\w+) *= *(?:[\w.]*Path\()?(["'][^"'\n]+["'])""", re.MULTILINE)
 
@@ -91,6 +93,7 @@ def writes_in(sources: Iterable[str]) -> Writes:
                 hidden_writes.append(match["hidden"])
             elif match.lastindex:
                 target = match[match.lastindex].strip()
+                target += "" if "." in target else ADDED_SUFFIXES.get(match[0].partition("(")[0], "")
                 targets.add(target)
                 appends = match[0].endswith(("'a", '"a')) or " -a " in match[0] or ">>" in match[0]
                 if not appends and target not in earlier_code + code[: match.start(match.lastindex)]:
