@@ -249,7 +249,12 @@ def test_loosely_spelled_marks_hide_a_solution(mark):
 def test_marks_count_in_a_directive_but_not_in_its_listing():
     listing = markdown(f"````{{tip}}\n```python\n{SOLVED}```\n````\nIt ends at `# END SOLUTION`.")
     note = markdown(f"```{{note}}\n### BEGIN SOLUTION\n{SECRET}\n### END SOLUTION\n```")
-    assert [SECRET in cell["source"] for cell in public_version({"cells": [listing, note]})["cells"]] == [True, False]
+    unclosed = markdown(f"```python\nx = 1```\n### BEGIN SOLUTION\n{SECRET}\n### END SOLUTION")
+    assert [SECRET in cell["source"] for cell in public_version({"cells": [listing, note, unclosed]})["cells"]] == [
+        True,
+        False,
+        False,
+    ]
 
 
 @pytest.mark.parametrize("conflict", ["comment", "private"])

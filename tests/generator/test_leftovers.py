@@ -219,3 +219,31 @@ def test_other_ways_to_build_on_a_file_start_afresh(course: Lessons) -> None:
     course.execute()
     course.execute(force=True, only=["b.ipynb"])
     assert course.printed("b").split() == ["1", "2", "2"]
+
+
+def test_chapter_between_two_writers_follows_the_firsts_rerun(course: Lessons) -> None:
+    course.chapter("a", adding("a"), code("%%writefile model.txt\ndraft"))
+    course.chapter("b", code("%%writefile model.txt\nfinal"))
+    for cells in ([], [code("edited = True")]):
+        course.chapter("c", adding("c"), code("print(open('model.txt').read())"), *cells)
+        course.execute()
+        assert course.printed("c") == "final"
+    assert course.execute() == []
+
+
+def test_cache_keeps_its_new_answers_after_the_loss_of_the_build_folder(course: Lessons) -> None:
+    course.chapter("a", code(sql("create table if not exists fruit (name)", FILL[1], COUNT, name="llm_cache.db")))
+    for count in (1, 2, 3):
+        course.execute()
+        assert course.printed("a") == f"({count},)"
+        shutil.rmtree(course.root / "_build")
+
+
+def test_later_lesson_does_not_take_over_the_data_of_a_deleted_one(course: Lessons) -> None:
+    course.chapter("a", code(sql(*FILL)))
+    course.execute()
+    (course.root / "a.ipynb").unlink()
+    course.execute()
+    course.chapter("b", code(sql("create table if not exists fruit (name)", FILL[1], COUNT)))
+    course.execute()
+    assert course.printed("b") == "(2,)"

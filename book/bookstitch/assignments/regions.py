@@ -7,7 +7,8 @@ import textwrap
 from collections.abc import Mapping
 from typing import Any, Literal, NamedTuple
 
-FENCE = re.compile(r" *(?P<fence>`{3,}|~{3,})(?P<info>[^`]*)")
+FENCE = re.compile(r" *(?:(?:[-*+]|\d+[.)]) +)?(?P<fence>`{3,}|~{3,})(?P<info>[^`]*)")
+DIRECTIVE_WITH_PROSE = re.compile(r"\{(?!code|sourcecode|eval-rst|raw|parsed-literal)")
 SHORT_COMMENT = re.compile(r"\s*(?:#+|//+|%+|--|\.\.)([\w\s]{1,40})[#\s]*")
 
 Delimiters = Mapping[str, list[str]]
@@ -74,17 +75,18 @@ def indentation(line: str) -> str:
 
 def without_listings(markdown: str) -> str:
     """Return a text without its fenced code, in which a lesson about grading may quote the marks."""
-    lines = []
+    lines: list[str] = []
     fences: list[str] = []  # of the directives around the line, and of its listing
-    is_in_listing = False
+    listing_start: int | None = None  # among the lines; a listing that never ends hides no mark
     for line in markdown.split("\n"):
         fence = FENCE.fullmatch(line)
         if fence and fences and not fence["info"].strip() and fence["fence"].startswith(fences[-1]):
             fences.pop()
-            is_in_listing = False
-        elif fence and not is_in_listing:
+            lines = lines[:listing_start]
+            listing_start = None
+        elif fence and listing_start is None:
             fences.append(fence["fence"])
-            is_in_listing = not fence["info"].startswith("{") or fence["info"].startswith("{code")
-        elif not is_in_listing:
+            listing_start = None if DIRECTIVE_WITH_PROSE.match(fence["info"]) else len(lines)
+        else:
             lines.append(line)
     return "\n".join(lines)

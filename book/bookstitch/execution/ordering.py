@@ -90,6 +90,16 @@ def names_used_by(settings: Settings, result: Result) -> set[str]:
     return {*map(settings.name, paths), *store.read(record_path_of(settings, result)).get("inputs", ())}
 
 
+def is_affected(settings: Settings, result: Result, new_names: set[str]) -> bool:
+    """Whether a chapter writes one of these files too, or has read another version."""
+    record = store.read(record_path_of(settings, result))
+    if not new_names.isdisjoint([*record.get(WRITTEN, ()), *record.get(OVERWRITES, ())]):
+        return True
+    return any(
+        name in new_names and not store.is_input_unchanged(settings, name, mark) for name, mark in record.get("inputs", {}).items()
+    )
+
+
 def overwriters(settings: Settings, readers: list[Result], earlier_chapters: list[Result]) -> list[Result]:
     """Return the earlier chapters that have to run first, because they change or make files that the readers use."""
     needed_names = {name for reader in readers for name in names_used_by(settings, reader)}

@@ -136,6 +136,8 @@ def execute(
         execution.run_demos(demos)
         execution.run_chapters([result for result in results if result.demo.is_chapter], demos)
         execution.keep_current_despite_writes(results)
+        if not only:
+            execution.leftovers.note_notebooks()
         if problems := execution.problems():
             raise BookError(problems)
         if forget_others:
@@ -383,6 +385,7 @@ class Execution:
             is_demo = not prerequisite.result.demo.is_chapter
             with inputs.ignoring_writes_to_neighbours(self.settings) if is_demo else contextlib.nullcontext():
                 self.run_afresh([prerequisite])
+            self.owe_followers(prerequisite.result, results[0])
         self.run_group(runs)
         for result in results:
             if self.clear_obstacles(result) and self.run_counts[result.demo.key] < RUNS_MAX:
@@ -395,7 +398,7 @@ class Execution:
             return self.leftovers.note_clash(result.demo.key)
         if cause and not failures.MISSING_DATA.search(cause):
             return False
-        returned_files = self.leftovers.bring_back(result.demo)
+        returned_files = self.leftovers.bring_back(result.demo, is_missed=bool(cause))
         self.originals.forget(returned_files)
         return bool(cause and returned_files)
 
@@ -413,6 +416,15 @@ class Execution:
         if moved_files:
             reasons.demand_run(self.settings, result)
             self.is_input_unchanged.cache_clear()
+
+    def owe_followers(self, prerequisite: Result, result: Result) -> None:
+        """Note the chapters between these two that write or read what the first has just written. The pass has left them behind."""
+        position = self.leftovers.position
+        new_names = set(map(self.settings.name, self.written_files_by_key.get(prerequisite.demo.key, ())))
+        for follower in self.runnable_results[position[prerequisite.demo.key] + 1 : position[result.demo.key]]:
+            can_run = follower.demo.is_chapter and self.run_counts[follower.demo.key] < RUNS_MAX
+            if can_run and ordering.is_affected(self.settings, follower, new_names):
+                self.reason_by_owed_key[follower.demo.key] = f"it shares data with {self.settings.name(prerequisite.demo.path)}"
 
     def first_prerequisite(self, results: list[Result]) -> Run | None:
         """Return the first earlier notebook that has to run before these chapters, because they use what it writes."""

@@ -37,7 +37,7 @@ class Additions:
         return stores.holders()
 
     def can_be_leftover(self, whole: Path) -> bool:
-        return self.watch.is_in_project(whole) and "cache" not in self.watch.settings.name(whole).lower()
+        return self.watch.is_in_project(whole) and not self.watch.is_named_cache(whole)
 
     def note_running(self, wholes: Iterable[Path]) -> None:
         entries = {}
@@ -92,7 +92,7 @@ class Additions:
             return None  # a demo beside this one may have written it
         is_continued = is_added_to and self.has_continued(whole)
         if any(change.original for change in changes):
-            if not (found_entry and self.key in self.leftovers.new_keys):
+            if not (found_entry and self.key in self.leftovers.successors):
                 return None
             # The notebook that made it has gone, and this one has come: it was renamed and edited.
             return Leftover(stamp_of(whole), [self.key, *found_entry.writers[1:]], is_mixed=is_continued)

@@ -90,11 +90,13 @@ class Leftovers:
         self.position = {key: position for position, key in enumerate(self.notebooks)}
         self.moves: dict[Path, Move] = {}  # of this pass
         self.found_by_key: dict[Key, set[Path]] = {}  # what each notebook's last run has opened, and should not have found
-        self.entries, old_code = read_ledger(settings)
-        self.new_keys = self.notebooks.keys() - old_code.keys()
-        key_by_code = {self.code_digest(key): key for key in self.new_keys} if old_code else {}
-        new_names = {key: key_by_code[code] for key, code in old_code.items() if key not in self.notebooks and code in key_by_code}
-        self.new_keys -= set(new_names.values())
+        self.entries, self.old_code = read_ledger(settings)
+        new_keys = self.notebooks.keys() - self.old_code.keys()
+        gone_keys = {key for key in self.old_code.keys() - self.notebooks.keys() if not os.path.exists(settings.root / str(key))}
+        key_by_code = {self.code_digest(key): key for key in new_keys} if gone_keys else {}
+        new_names = {key: key_by_code[self.old_code[key]] for key in gone_keys if self.old_code[key] in key_by_code}
+        # The notebooks that have come while another has gone. Any of them may be that one, renamed and edited.
+        self.successors = new_keys - set(new_names.values()) if gone_keys - new_names.keys() else set()
         for whole, entry in self.entries.items():
             self.entries[whole] = entry._replace(writers=[new_names.get(key, key) for key in entry.writers])
 
@@ -105,6 +107,11 @@ class Leftovers:
         rows = [(self.settings.name(whole), *entry) for whole, entry in self.entries.items()]
         ledger = {"leftovers": rows, "notebooks": [(key, self.code_digest(key)) for key in self.notebooks]}
         write_atomically(backups.lasting_folder(self.settings) / LEDGER, json.dumps(ledger))
+
+    def note_notebooks(self) -> None:
+        """From here on, a new notebook is not one of those that have gone."""
+        if self.entries and self.old_code.keys() != self.notebooks.keys():
+            self.save()
 
     def current(self) -> dict[Path, Leftover]:
         return unchanged(self.entries)
@@ -122,7 +129,7 @@ class Leftovers:
     def is_earlier(self, writer: Key | None, notebook: Key) -> bool:
         """Whether a notebook may find what a writer has left. No demo may depend on another."""
         if writer not in self.notebooks:  # its work is data now, unless it has been renamed to this notebook
-            return notebook not in self.new_keys
+            return notebook not in self.successors
         return self.notebooks[notebook].is_chapter and self.position[writer] < self.position[notebook]
 
     def is_ahead_of(self, notebook: Key, writers: Iterable[Key | None]) -> bool:
@@ -185,11 +192,11 @@ class Leftovers:
         )
         return self.has_to_repeat(notebook)
 
-    def bring_back(self, demo: Notebook) -> list[Path]:
+    def bring_back(self, demo: Notebook, *, is_missed: bool) -> list[Path]:
         """Give the author the leftovers that a notebook has not made again, since it found some other file. Returns their files."""
         moves = {whole: move for whole, move in self.moves.items() if move.creator == demo.key}
         moves = {whole: move for whole, move in moves.items() if not any(part.stat().st_size for part in stores.parts_of(whole))}
-        if not moves or not writing_code.minds_earlier_files(demo):
+        if not moves or not (is_missed or writing_code.minds_earlier_files(demo)):
             return []
         for whole, move in moves.items():
             for part, copy in move.copy_by_part.items():

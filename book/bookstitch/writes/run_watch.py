@@ -209,15 +209,20 @@ class RunWatch:
             return True
         return path.is_relative_to(self.repository) or path in self.real_book_files
 
+    def is_named_cache(self, path: Path) -> bool:
+        return "cache" in self.settings.name(path).lower()
+
     def is_put_back(self, change: Change) -> bool:
         """Whether a change to a file of the author's is undone. Demos rewrite files on purpose, so only their additions are."""
         if change.path in self.originals.orphans:  # a notebook that has gone made it, and this one may have taken over
             leftovers = self.originals.leftovers
             is_data = stores.whole_of(change.path, self.earlier_versions) in leftovers.entries
-            return is_data and self.demo.key not in leftovers.new_keys
+            return is_data and self.demo.key not in leftovers.successors
         product = self.originals.product_at(change.path, change.before)
         if product and product.is_guess and change.path not in self.store_files and not stores.is_database(change.path):
             return False  # it has appeared while another notebook ran, and is probably that notebook's
+        if self.is_named_cache(change.path) and change.after and self.is_addition(change):
+            return change.path in self.originals.leftovers.tracked_files
         is_undone_kind = not self.is_redrawn(change) if self.demo.is_chapter else self.is_addition_for_itself(change)
         return is_undone_kind and self.is_in_project(change.path)
 
@@ -314,10 +319,11 @@ class RunWatch:
         return product is None or (product.is_guess and product.notebook != self.demo.key and path not in self.found_leftovers)
 
     def original_of(self, path: Path, before: Version) -> Version:
-        """A database that another notebook has downloaded once counts as the author's, so that it need not be fetched again."""
-        if maker := None if path in self.found_leftovers else self.other_maker(path, before):
-            is_download = self.demo.is_chapter and stores.is_database(path) and writing_code.minds_earlier_files(maker)
-            if is_download or self.may_be_authors(path, before):
+        """A database that another notebook has downloaded or built once counts as the author's, so that it need not be fetched again."""
+        entry = self.found_leftovers.get(path)
+        if (entry is None or entry.may_be_cache) and (maker := self.other_maker(path, before)):
+            is_database = self.demo.is_chapter and stores.is_database(path) and not self.is_named_cache(path)
+            if (is_database and writing_code.minds_earlier_files(maker)) or self.may_be_authors(path, before):
                 return before
         return self.originals.original_of(path, before, self.demo.key)
 

@@ -65,6 +65,7 @@ MINDS_EARLIER_FILES = re.compile(
 )
 SHELL_LINE = re.compile(r"\s*(?:\w+ *= *)?!")
 COMMAND = re.compile(rf"{SHELL_LINE.pattern}|\s*%|system|popen|subprocess")  # the start of a hidden write that is a command
+NAME_CHARS_MAX = 60  # a longer string is probably no name, and the system may refuse to look for it
 ADDED_SUFFIXES = {"savefig": ".png", "save": ".npy", "savez": ".npz"}  # to a name without one
 COMMENT_LINE = re.compile(r"^[ \t]*#.*", re.MULTILINE)
 NAMED_STRING = re.compile(r"""^[ \t]*(\w+) *= *(?:[\w.]*Path\()?(["'][^"'\n]+["'])""", re.MULTILINE)
@@ -126,7 +127,7 @@ def added_files(demo: Notebook) -> set[Path]:
     names = {"".join(groups) for source in sources for groups in ADDING_CODE.findall(source)}
     if any("shelve" in source for source in sources):  # its engines add a suffix
         names |= {name + suffix for name in names for suffix in (".dat", ".db")}
-    return {Path(os.path.normpath(demo.path.parent / name)) for name in names}
+    return {Path(os.path.normpath(demo.path.parent / name)) for name in names if len(name) <= NAME_CHARS_MAX}
 
 
 def minds_earlier_files(demo: Notebook) -> bool:
