@@ -110,7 +110,7 @@ def input_marks(settings: Settings, demo: Notebook, record: RunRecord) -> dict[P
     for path, change in watch.changes.items():
         if change.is_undone and path not in record.made_files and marks.get(path) != store.OVERTAKEN:
             marks[path] = fingerprint(settings, path)  # `ordering.refresh_records` puts the original's fingerprint here
-        elif demo.is_chapter and change.before and watch.is_redrawn(change) and git.is_tracked(path):
+        elif demo.is_chapter and change.before and watch.verdicts.is_redrawn(change) and git.is_tracked(path):
             marks[path] = fingerprint(settings, path)  # git may bring the old figure back
         elif change.after and not change.before:
             marks.setdefault(path, store.WRITTEN)

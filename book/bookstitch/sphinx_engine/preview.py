@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Any
 
 from bookstitch.config.settings import Settings
-from bookstitch.execution.scheduler import RUNS_MAX
+from bookstitch.execution.passes import RUNS_MAX
 from bookstitch.files import PAGE_SUFFIXES, files, modified_ns
 from bookstitch.notebooks.discovery import NOTEBOOK_SIGNS
 from bookstitch.problems import BookError

@@ -37,7 +37,7 @@ class Additions:
         return stores.holders()
 
     def can_be_leftover(self, whole: Path) -> bool:
-        return self.watch.is_in_project(whole) and not self.watch.is_named_cache(whole)
+        return self.watch.verdicts.is_in_project(whole) and not self.watch.verdicts.is_named_cache(whole)
 
     def note_running(self, wholes: Iterable[Path]) -> None:
         entries = {}
@@ -85,7 +85,7 @@ class Additions:
     def entry_of_changed(self, whole: Path, changes: list[Change]) -> Leftover | None:
         """Return the entry for a file or a store that the run has changed, or None if that is no leftover."""
         found_entry = self.found_entries.get(whole)
-        is_added_to = any(map(self.watch.is_addition, changes))
+        is_added_to = any(map(self.watch.verdicts.is_addition, changes))
         if any(change.is_undone for change in changes) or not (found_entry or is_added_to or whole in self.leftovers.moves):
             return None
         if not self.watch.demo.is_chapter and not any(self.watch.has_used(change.path) for change in changes):

@@ -30,7 +30,7 @@ def take(watch: RunWatch) -> None:
     """Raises `NoCopyError`."""
     originals = watch.originals
     authors_versions = {
-        path: version for path, version in watch.versions_before.items() if version and watch.may_be_authors(path, version)
+        path: version for path, version in watch.versions_before.items() if version and watch.verdicts.may_be_authors(path, version)
     }
     named_stores = {stores.store_of(path, {}) for path in watch.named_files} if watch.writes.exist else set()
     store_files = {part for named_store in named_stores if named_store for part in stores.parts_of(named_store)}
