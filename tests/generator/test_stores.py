@@ -299,3 +299,11 @@ def test_notebook_that_begins_by_emptying_its_database_and_log_starts_afresh_at_
     assert course.printed("shop") == "0"
     assert course.read("shop.log") == "opened"
     assert course.execute() == []
+
+
+def test_store_that_is_named_a_cache_is_continued_without_a_warning(course: Lessons, capsys: pytest.CaptureFixture[str]) -> None:
+    course.chapter("shop", code(DURABLE.replace("orders.db", "cache.db")))
+    course.execute()
+    course.execute(force=True)
+    assert course.printed("shop") == "1"
+    assert "continued" not in capsys.readouterr().err

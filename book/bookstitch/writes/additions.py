@@ -103,6 +103,8 @@ class Additions:
         if self.minds_earlier_files and is_filled_in and earlier_writers == [self.key] and not stores.store_of(whole, {}):
             is_continued = False
         is_mixed = is_continued and self.leftovers.is_ahead_of(self.key, earlier_writers)
+        if self.watch.verdicts.is_named_cache(whole):
+            return None
         if not self.can_be_leftover(whole) or None in earlier_writers:
             if is_mixed and (whole.is_dir() or self.can_be_leftover(whole)):
                 self.mention(whole, "work in a temporary folder")
