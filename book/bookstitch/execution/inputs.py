@@ -21,7 +21,6 @@ import re
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
-from bookstitch import git
 from bookstitch.caching import file_groups, file_tracer, store
 from bookstitch.caching.fingerprints import fingerprint, fingerprints
 from bookstitch.config.settings import Settings
@@ -110,7 +109,12 @@ def input_marks(settings: Settings, demo: Notebook, record: RunRecord) -> dict[P
     for path, change in watch.changes.items():
         if change.is_undone and path not in record.made_files and marks.get(path) != store.OVERTAKEN:
             marks[path] = fingerprint(settings, path)  # `ordering.refresh_records` puts the original's fingerprint here
-        elif demo.is_chapter and change.before and watch.verdicts.is_redrawn(change) and git.is_tracked(path):
+        elif (
+            demo.is_chapter
+            and change.before
+            and watch.verdicts.is_redrawn(change)
+            and path in watch.originals.leftovers.tracked_files
+        ):
             marks[path] = fingerprint(settings, path)  # git may bring the old figure back
         elif change.after and not change.before:
             marks.setdefault(path, store.WRITTEN)
