@@ -12,7 +12,7 @@ import re
 import shlex
 from collections.abc import Iterator
 
-# What a command does to a file that it names.
+# The actions of a command on a file that it names.
 READS = "reads"
 MAY_CHANGE = "may change"
 DESTROYS = "destroys"

@@ -66,11 +66,8 @@ class Additions:
         # A leftover that the run has only opened is as it was, unless the author has changed it.
         entries = {whole: self.found_entries[whole] for whole in self.running_wholes & self.found_entries.keys()}
         for whole, changes in changes_by_whole.items():
-            if (
-                (whole.is_dir() or whole in self.watch.changes)
-                and stores.parts_of(whole)
-                and (entry := self.entry_of_changed(whole, changes))
-            ):
+            is_changed_and_present = (whole.is_dir() or whole in self.watch.changes) and stores.parts_of(whole)
+            if is_changed_and_present and (entry := self.entry_of_changed(whole, changes)):
                 entries[whole] = entry
         for whole, entry in self.found_entries.items():
             is_only_read = whole in self.watch.trace.first_reads and whole not in changes_by_whole
@@ -83,7 +80,7 @@ class Additions:
         self.leftovers.note(entries, self.running_wholes)
 
     def entry_of_changed(self, whole: Path, changes: list[Change]) -> Leftover | None:
-        """Return the entry for a file or a store that the run has changed, or None if that is no leftover."""
+        """Return the entry for a file or a store that the run has changed, or None if it is not a leftover."""
         found_entry = self.found_entries.get(whole)
         is_added_to = any(map(self.watch.verdicts.is_addition, changes))
         if any(change.is_undone for change in changes) or not (found_entry or is_added_to or whole in self.leftovers.moves):

@@ -36,7 +36,7 @@ RUNNING = ""  # in place of a stamp: whatever a killed build has left there is i
 
 
 class Leftover(NamedTuple):
-    """What the ledger says about a file, or about a store's folder."""
+    """The ledger's entry for a file, or for a store's folder."""
 
     stamp: str  # of its files, as the last run left them
     writers: list[Key]  # in the order of their runs
@@ -182,18 +182,18 @@ class Leftovers:
     def note_clash(self, notebook: Key) -> bool:
         """Note that a run has failed on data that was there already. Returns whether a leftover may be the cause."""
         wholes = self.found_by_key.get(notebook, set()) & self.entries.keys()
-        self.note(
-            {
-                whole: self.entries[whole]._replace(
-                    writers=[*self.entries[whole].writers, notebook], may_be_cache=False, is_mixed=True
-                )
-                for whole in wholes
-            }
-        )
+        entries = {}
+        for whole in wholes:
+            entry = self.entries[whole]
+            entries[whole] = entry._replace(writers=[*entry.writers, notebook], may_be_cache=False, is_mixed=True)
+        self.note(entries)
         return self.has_to_repeat(notebook)
 
     def bring_back(self, demo: Notebook, *, is_missed: bool) -> list[Path]:
-        """Give the author the leftovers that a notebook has not made again, since it found some other file. Returns their files."""
+        """Copy back the leftovers that a notebook has not made again, and return their files.
+
+        ``is_missed`` says that the notebook has failed on missing data.
+        """
         moves = {whole: move for whole, move in self.moves.items() if move.creator == demo.key}
         moves = {whole: move for whole, move in moves.items() if not any(part.stat().st_size for part in stores.parts_of(whole))}
         if not moves or not (is_missed or writing_code.minds_earlier_files(demo)):

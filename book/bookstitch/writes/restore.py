@@ -32,7 +32,7 @@ Copies = Mapping[tuple[Path, Version], Backup]
 
 
 class Change(NamedTuple):
-    """What one run did to one file. If a run changes a store, each of its files has a change."""
+    """One run's change to one file. If a run changes a store, each of its files has a change."""
 
     path: Path
     before: Version
@@ -157,7 +157,7 @@ def keep_originals(
         elif is_in_git:
             outcome = "git has its original"
         else:
-            outcome = "there is no copy of it"
+            outcome = "the build has no copy of its original"
             uncopied_files.update(versions)
         event = "changed" if os.path.exists(whole) else "was removed"
         lines.append(f"bookstitch: {settings.name(whole)} {event} while the notebooks ran; {outcome}")

@@ -20,7 +20,7 @@ from bookstitch.writes.restore import Change
 
 
 class Findings(Protocol):
-    """What a `RunWatch` knows about its run. It explains each field."""
+    """The facts about a run that the rules need. `RunWatch` sets and explains each field."""
 
     originals: Originals
     demo: Notebook
@@ -94,9 +94,8 @@ class Verdicts:
         path = change.path
         if not (change.after and (file_groups.is_picture(path) or path.suffix == ".html")) or self.watch.is_assignment:
             return False
-        if any(
-            source.lstrip().startswith("%%") and path.name in source.lstrip().partition("\n")[0] for source in self.watch.sources
-        ):
+        first_lines = (source.lstrip().partition("\n")[0] for source in self.watch.sources)
+        if any(line.startswith("%%") and path.name in line for line in first_lines):
             return False  # the text of a `%%writefile` is an example
         if write := self.trace.first_writes.get(path) or self.trace.arguments.get(path):
             return write.replaces_unread
