@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import os
+import re
 import shutil
+import sqlite3
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import psutil
 import pytest
-from bookmaker import code
+from bookmaker import MANUAL, code
 from lessons import PAUSE, Lessons
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform == "win32", reason="needs a POSIX shell and signals")]
@@ -247,3 +251,33 @@ def test_later_lesson_does_not_take_over_the_data_of_a_deleted_one(course: Lesso
     course.chapter("b", code(sql("create table if not exists fruit (name)", FILL[1], COUNT)))
     course.execute()
     assert course.printed("b") == "(2,)"
+
+
+def test_manual_shows_the_line_that_a_rerun_prints(course: Lessons, capsys: pytest.CaptureFixture[str]) -> None:
+    [line] = re.findall("bookstitch: starting afresh.*", MANUAL)
+    course.chapter("lab", code(sql(*FILL, name="orders.db")))
+    course.execute()
+    course.execute(force=True)
+    assert line in capsys.readouterr().err.splitlines()
+
+
+def test_collector_that_is_listed_as_saved_keeps_its_readings(course: Lessons) -> None:
+    course.chapter("a", adding("monday"))
+    course.chapter("b", SHOW)
+    course.execute()
+    course.options = {"saved": ["a.ipynb"]}
+    course.execute(force=True)
+    assert course.printed("b") == "monday"
+    course.write("shop.log", "monday\ntuesday\n")  # as her run in Jupyter would
+    course.execute()
+    assert course.printed("b") == "monday tuesday"
+
+
+def test_database_that_is_opened_as_the_manual_says_needs_no_copy(course: Lessons) -> None:
+    [address] = re.findall(r"`(file:orders\.db.*?)`", MANUAL)
+    course.chapter("lab", code(f"import sqlite3\nprint(sqlite3.connect({address!r}, uri=True).execute({COUNT!r}).fetchone())"))
+    with closing(sqlite3.connect(course.root / "orders.db")) as database:
+        database.execute(FILL[0])
+    os.truncate(course.root / "orders.db", shutil.disk_usage(course.root).total)  # a sparse file, whose copy would not fit
+    course.execute()
+    assert course.printed("lab") == "(0,)"
