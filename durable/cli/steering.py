@@ -56,8 +56,8 @@ def add_commands(commands: Any, store: argparse.ArgumentParser, as_json: argpars
     one.add_argument("value", metavar="JSON", type=json_of, nargs="?", help="the message (default: null)")
     one.add_argument("--key", help="with a key, the same message is accepted once, however often it is sent")
     purging = commands.add_parser("purge", parents=[store, as_json], help="delete finished executions, and print their ids")
-    what = "only those that ended more than this long ago: seconds, or 15m, 2h, 30d (default: 0)"
-    purging.add_argument("--older-than", type=duration_of, default=0.0, metavar="DURATION", help=what)
+    what = "only those that ended more than this long ago: seconds, or 15m, 2h, 30d; 0 for all"
+    purging.add_argument("--older-than", type=duration_of, required=True, metavar="DURATION", help=what)
     purging.set_defaults(command=_purge, is_immediate=True)
 
 

@@ -134,7 +134,7 @@ class Situations:
         async def work(runtime):
             await runtime.schedule("night", self.pay, "lamp", cron="30 2 * * *")
             await asyncio.sleep(DAY / 2)
-            await runtime.purge()
+            await runtime.purge(0)
             await asyncio.sleep(7200)
             assert await runtime.backfill("night", since=datetime(2025, 1, 1, tzinfo=UTC))
 
@@ -415,7 +415,7 @@ def test_the_manuals_statement_deletes_only_the_old_results_of_another_database(
         runtime.submit(reads_card, "old").result(60)
         db.sql("update durable.outputs set at = at - interval '91 days'")
         runtime.submit(reads_card, "new").result(60)
-        runtime.purge()
+        runtime.purge(0)
     assert db.sql("select output from durable.outputs order by at") == [("old",), ("new",)]
     [statement] = re.findall(r"```sql\n(delete .*)\n```", page("transactions"))
     db.sql(statement)

@@ -89,7 +89,7 @@ def test_every_filter_finds_what_a_full_listing_has(deploy, keyring):
         with suppress(durable.WorkflowFailed):
             await retried.result(PATIENCE_S)
         await compare(client)
-        assert len(await client.purge()) > 80
+        assert len(await client.purge(0)) > 80
         assert {one.status for one in await client.list(labels={"tenant": "big"})} == {Status.WAITING, Status.PAUSED}
         assert (totals := await client.totals()).all == totals.open
 

@@ -64,7 +64,7 @@ async def test_two_workers_behind_a_pooler_keep_their_sessions(db: Schema, poole
         handles = [await client.submit(app.pg_steps, 3) for _ in range(8)]
         assert [await each for each in handles] == [3] * 8
         assert (await client.totals()).all == len(await client.list()) == len(await client.latest()) == 8
-        assert len(await client.purge()) == 8
+        assert len(await client.purge(0)) == 8
         assert db.sql("select session from durable.workers order by 1") == sessions
 
 

@@ -65,7 +65,7 @@ async def test_repeated_submit_of_an_id_joins_its_execution_or_is_refused() -> N
         await first.send("end", 1)
         assert await again.result() == 2
         assert await (await runtime.submit(wait, 1, workflow_id="one")).result() == 2
-        assert await runtime.purge() == ["one"]
+        assert await runtime.purge(0) == ["one"]
         with pytest.raises(WorkflowNotFound):
             await first.status()
         with pytest.raises(WorkflowAlreadyExists, match="purged"):

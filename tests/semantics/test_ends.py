@@ -68,13 +68,13 @@ async def test_a_purge_waits_until_the_parent_has_the_result() -> None:
     await handle.pause()
     await runtime.handle("s10-child").send("box", "kept")
     assert await runtime.handle("s10-child").result() == "kept"
-    assert await runtime.purge() == []
+    assert await runtime.purge(0) == []
     store = log.survivors()
     await runtime.close()
     async with await open_node(store) as again:
         await again.handle("s10").resume()
         assert await again.handle("s10").result(timeout=5) == "kept"
-        assert sorted(await again.purge()) == ["s10", "s10-child"]
+        assert sorted(await again.purge(0)) == ["s10", "s10-child"]
 
 
 @asynchronous

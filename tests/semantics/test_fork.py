@@ -380,7 +380,7 @@ async def test_repeated_fork_is_recognised_after_its_origin_continued_or_was_pur
             await origin.fork(3, workflow_id="fork-new")
         await origin.send("end")
         assert await origin.result() == 1
-        assert list(await runtime.purge()) == ["fork-origin"]
+        assert list(await runtime.purge(0)) == ["fork-origin"]
         assert (await origin.fork(2, workflow_id="fork-new")).workflow_id == "fork-new"
         with pytest.raises(WorkflowNotFound, match="fork-origin"):
             await origin.fork(2, workflow_id="fork-never")

@@ -105,7 +105,7 @@ async def test_use_from_another_event_loop_is_refused_and_changes_nothing() -> N
     async with await open_node() as runtime:
         handle = await runtime.submit(child, 3)
         asks: list[Callable[[], Any]] = [
-            lambda: runtime.submit(child, 4), lambda: runtime.list(), lambda: runtime.purge(), lambda: runtime.close(),
+            lambda: runtime.submit(child, 4), lambda: runtime.list(), lambda: runtime.purge(0), lambda: runtime.close(),
             handle.result, handle.status, handle.cancel, handle.pause, lambda: handle.send("word"),
         ]  # fmt: skip
         for ask in asks:

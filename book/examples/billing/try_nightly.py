@@ -25,7 +25,7 @@ async def main() -> None:
         await runtime.retry(workflow="collect", detached=True)
         await show_ledger("after the retry")
 
-        await runtime.purge()
+        await runtime.purge(0)
         await show_ledger("after a purge")
         await runtime.backfill("billing", since=datetime(2025, 1, 1, tzinfo=UTC))
         await show_ledger("after the night has run again")

@@ -92,7 +92,7 @@ def test_text_stays_text_in_every_command(command: Command, target: str) -> None
     submit = "submit", "output-order", "--input", json.dumps(HOSTILE), "--id", f"new-{HOSTILE}"
     for arguments in (
         ["list"], ["list", "--json"], ["latest"], ["show", hostile], ["journal", hostile], ["export", hostile],
-        submit, [*submit, "--wait"], ["retry", "--status", "failed", "--text", "order-"], ["purge"],
+        submit, [*submit, "--wait"], ["retry", "--status", "failed", "--text", "order-"], ["purge", "--older-than=0"],
     ):  # fmt: skip
         said = "".join(command(*arguments)[1:])
         assert "FORGED" in said, arguments
@@ -143,6 +143,7 @@ def test_durations_have_units_and_are_never_negative(command: Command, orders: d
         assert code == 2
         assert "is not a duration" in said
     assert command("purge", "--older-than", "30d") == (0, "", "")
+    assert "required: --older-than" in command("purge")[2]
     assert orders.totals().all == 2
     assert command("submit", "output-approval", "--id", "later", "--delay", "3d")[0] == 0
     later = orders.handle("later").metadata()
@@ -157,7 +158,11 @@ def test_forget_and_purge_do_not_warn_that_no_program_is_running(store: Path, ca
         for workflow_id in ("a", "b"):
             runtime.submit(pay, (Decimal(1), 1.0), workflow_id).result()
         runtime.submit(approval, workflow_id="c")
-    for arguments, out, waits in ((["forget", "a"], "", False), (["purge"], "b\n", False), (["pause", "c"], "", True)):
+    for arguments, out, waits in (
+        (["forget", "a"], "", False),
+        (["purge", "--older-than=0"], "b\n", False),
+        (["pause", "c"], "", True),
+    ):
         assert main([*arguments, "--store", str(store)]) == 0
         said = capsys.readouterr()
         assert said.out == out

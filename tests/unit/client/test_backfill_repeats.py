@@ -61,7 +61,7 @@ def test_purged_runs_are_counted_and_a_missed_one_among_them_is_not(warnings_of)
     async def story(runtime):
         await asyncio.sleep(2 * DAY)
         await miss(runtime, 2)
-        await runtime.purge()
+        await runtime.purge(0)
         await asyncio.sleep(7200)
         return await runtime.backfill("billing", january(1))
 
@@ -72,7 +72,7 @@ def test_purged_runs_are_counted_and_a_missed_one_among_them_is_not(warnings_of)
 def test_a_run_that_was_purged_too_lately_to_start_is_no_repeat(warnings_of):
     async def story(runtime):
         await asyncio.sleep(2 * DAY)
-        await runtime.purge()
+        await runtime.purge(0)
         return await runtime.backfill("billing", datetime(2024, 12, 31, tzinfo=UTC))
 
     assert warnings_of(story) == []

@@ -335,10 +335,10 @@ def test_list_and_purge_return_partial_results_and_name_ownerless_partitions(
         assert " partitions did not answer: " in shown.err
         assert json.loads(shown.out) != []
 
-        purged = await once_answered(lambda: nodes[2].purge(request_id="clean"))
+        purged = await once_answered(lambda: nodes[2].purge(0, request_id="clean"))
         assert sorted(purged) == others(purged.missing) != []
         assert purged.request_id == "clean"
-        again = await first.purge(request_id="clean")
+        again = await first.purge(0, request_id="clean")
         assert set(others({*purged.missing, *again.missing})) <= set(again), "who did not get the answer asks again"
 
     monkeypatch.setattr("durable.cli.cluster.credentials_of", lambda cluster: {"rpc_timeout": 4.0})

@@ -108,7 +108,7 @@ async def test_long_names_are_refused_everywhere() -> None:
     async with await open_node() as node:
         handle = await node.submit(long_and_deep, long)
         asks = handle.send(long), handle.send("a", key=long), handle.ask(long), handle.ask("a", key=long)
-        for ask in (*asks, handle.retry(request_id=long), node.purge(request_id=long)):
+        for ask in (*asks, handle.retry(request_id=long), node.purge(0, request_id=long)):
             with pytest.raises(ValueTooLarge, match="takes 1,026 bytes, and the limit is 1,024"):
                 await ask
         with pytest.raises(WorkflowFailed, match="the limit is 1,024"):

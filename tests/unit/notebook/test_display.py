@@ -108,7 +108,7 @@ def test_every_result_can_be_printed_and_displayed(orders: durable.Opening) -> N
             assert all("FAILED" in shown(each) for each in (runtime, handle))
             retried = await runtime.retry()
             await asyncio.gather(handle.result(), return_exceptions=True)
-            return [runtime, handle, await runtime.cancel(workflow=order.name), retried, await runtime.purge()]
+            return [runtime, handle, await runtime.cancel(workflow=order.name), retried, await runtime.purge(0)]
 
     results += asyncio.run(without_blocking())
     assert "retried" in shown(results[-2])

@@ -88,7 +88,7 @@ async def test_a_purge_passes_over_an_unreadable_execution():
     store = await store_with(working, 0)
     damage(store, keys.STATUS)
     async with await open_node(store) as runtime:
-        assert list(await runtime.purge()) == [SOUND]
+        assert list(await runtime.purge(0)) == [SOUND]
 
 
 @in_virtual_time

@@ -334,7 +334,7 @@ async def test_a_schedule_that_is_made_again_waits_for_the_run_under_way(between
         for _ in range(1 + (between == "another end")):
             await node.schedule("s", None)
             if between == "a purge":
-                await node.purge()
+                await node.purge(0)
             await node.schedule("s", ORDER, every=HOUR)
             await asyncio.sleep(3 * HOUR)
         [run] = await node.list(workflow=ORDER)
@@ -501,7 +501,7 @@ async def test_a_cancel_without_code_keeps_its_turn(events: str, clean_ups: list
         await asyncio.sleep(10)
         assert await node.handle("order").status() is Status.CANCELLED
         assert clean_ups == DONE
-        assert await node.purge() == ["order"]  # a row that is left in its outbox would prevent that
+        assert await node.purge(0) == ["order"]  # a row that is left in its outbox would prevent that
 
 
 @pytest.mark.parametrize("meanwhile", ["nothing", "it is made again", "the run is retried"])

@@ -114,16 +114,16 @@ async def test_tombstones_are_not_read_by_every_sweep_and_still_expire() -> None
     store = CountingStore()
     async with await opened(store) as runtime:
         before = store.rows_read
-        await runtime.purge()
+        await runtime.purge(0)
         of_nothing = store.rows_read - before
         await fill(runtime, IDS[:100])
-        await runtime.purge()
+        await runtime.purge(0)
     async with await opened(store) as runtime:
         before = store.rows_read
-        await runtime.purge()
+        await runtime.purge(0)
         assert store.rows_read - before <= of_nothing
         runtime._engine.clock.at_least(runtime._engine.clock.now_ms() + purging.TOMBSTONE_LIFETIME_MS)
-        await runtime.purge()
+        await runtime.purge(0)
     assert {key[2:3] for key, _ in store.scan(b"\0")} == {keys.CLOCK}
 
 
@@ -133,7 +133,7 @@ async def test_the_index_is_mended_under_load_after_an_earlier_release_has_writt
     async with await opened(store) as runtime:
         await fill(runtime, IDS[:5])
         stale = [row for row in store.scan(b"\0") if row[0][2:3] in keys.BY_SEARCH]
-        await runtime.purge()
+        await runtime.purge(0)
         await fill(runtime, IDS[5:60])
         waiting = [await runtime.submit(report, workflow_id=each, labels={"shop": "main"}) for each in IDS[60:70]]
     rows = list(store.scan(b"\0"))  # as an earlier release would have left them
@@ -211,7 +211,7 @@ async def test_an_encrypted_folder_holds_no_trace_of_labels_or_workflows(tmp_pat
     async with durable.open(tmp_path, NodeConfig(keyring=KEYRING)) as runtime:
         await fill(runtime, IDS[3:6])
         assert ids_of(await runtime.list(labels={"shop": "main"}, status=Status.COMPLETED)) == sorted(IDS[:6])
-        await runtime.purge()
+        await runtime.purge(0)
     assert not traces()
 
 
@@ -247,7 +247,7 @@ async def test_a_large_purge_compacts_the_folder_off_the_event_loop(engine: str,
     await archived(f"{engine}:{tmp_path}")
     before = compaction.size_of(tmp_path)
     async with durable.open(f"{engine}:{tmp_path}") as runtime:
-        await runtime.purge()
+        await runtime.purge(0)
         await asyncio.to_thread(runtime._engine.storage.store.compactor.finish, whole=True)
         assert await (await runtime.submit(order)) is None
     assert compaction.size_of(tmp_path) < before / 4
@@ -270,11 +270,11 @@ async def test_a_close_waits_for_the_compaction_off_the_event_loop(tmp_path: Pat
 def test_purge_and_compact_commands_free_disk_space(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Any) -> None:
     asyncio.run(archived(str(tmp_path)))
     before = compaction.size_of(tmp_path)
-    assert main(["purge", "--store", str(tmp_path)]) == 0
+    assert main(["purge", "--older-than=0", "--store", str(tmp_path)]) == 0
     assert compaction.size_of(tmp_path) < before / 4
     asyncio.run(archived(str(tmp_path)))
     monkeypatch.setattr(compaction, "GARBAGE_BYTES_MIN", 1 << 40)
-    assert main(["purge", "--store", str(tmp_path)]) == 0
+    assert main(["purge", "--older-than=0", "--store", str(tmp_path)]) == 0
     assert compaction.size_of(tmp_path) > before / 2
     assert main(["compact", "--store", str(tmp_path)]) == 0
     assert compaction.size_of(tmp_path) < before / 4

@@ -104,7 +104,7 @@ async def test_a_guest_can_ask_everything(tmp_path: Path) -> None:
         assert isinstance(caught.value.__cause__, ValueError)
         with pytest.raises(WorkflowNotFound):
             await guest.handle("nobody").status()
-        assert "two" in await guest.purge()
+        assert "two" in await guest.purge(0)
         assert f"guest of pid {os.getpid()}" in repr(guest)
         assert "1 guest" in host._standing
 
@@ -532,7 +532,7 @@ def test_commands_are_recorded_without_a_host_and_nothing_runs(tmp_path: Path, c
 
     asyncio.run(prepare())
     commands = "send sent go 1, cancel cancelled, cancel cancelled, pause paused, pause resumed, send resumed go 2, resume resumed"
-    for command in (*commands.split(","), "submit sharing-repeating --input 3 --id new", "purge"):
+    for command in (*commands.split(","), "submit sharing-repeating --input 3 --id new", "purge --older-than 0"):
         assert run(command) == 0
     assert capsys.readouterr().out == "new\ndone\n", "no other execution has finished"
     assert run("cancel missing") == run("submit unknown") == run("who") == 1
