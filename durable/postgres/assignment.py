@@ -18,9 +18,10 @@ from durable.postgres.log import PostgresLog
 from durable.postgres.reconnecting import ReconnectingConnection, StatementRefused
 from durable.postgres.request_queue import Serving
 from durable.postgres.row_cache import RowCache
-from durable.postgres.worker_session import SKEW_MAX_S, Session
+from durable.postgres.worker_session import Session
 from durable.runtime.engine import Engine
 from durable.runtime.time_slices import Slices
+from durable.world import SKEW_MAX_S
 
 log = logging.getLogger("durable")
 
@@ -102,6 +103,9 @@ class Assignment:
                 return
             self._engine.scheduler.hold()  # until the executions have what was sent to them while they had no owner
             try:
+                # If the server's clock is behind, this machine's and the partitions' last times outvote it.
+                recorded_ms = max(map(self._engine.storage.clock_ms, won))
+                self._engine.clock.at_least(min(recorded_ms, int(self._session.wall.own_s() * 1000)))
                 for partition in won:
                     self._timers_until_ms[partition] = 0
                     self._engine.adopt(partition, owned[partition])
@@ -115,8 +119,8 @@ class Assignment:
         leads_s = [self._engine.ownerships[partition].ahead_ms / 1000 for partition in partitions]
         if count := sum(lead_s > SKEW_MAX_S for lead_s in leads_s):
             log.warning(
-                "the time of %d partitions is up to %.0f s ahead of this worker's clock. Either this clock is behind, or that "
-                "of an earlier worker was ahead, and schedules and at= start early there.", count, max(leads_s),
+                "the time of %d partitions is up to %.0f s ahead of this worker's clock. Either this clock is behind, or earlier "
+                "ones were ahead, and schedules and at= start early there.", count, max(leads_s),
             )  # fmt: skip
 
     async def _release(self, session: int, count: int) -> None:

@@ -14,7 +14,7 @@ from support.postgres_servers import Schema, require, wait_for
 import durable
 from durable import Context, NodeConfig, Status
 from durable.cli import main
-from durable.world import SystemClock
+from durable.world import SystemClock, VotedWallClock
 
 require()
 from durable import postgres, prometheus
@@ -23,6 +23,7 @@ from durable.postgres.database import Database
 from durable.postgres.reconnecting import ReconnectingConnection
 
 pytestmark = pytest.mark.slow
+DAY_S = 86_400
 
 
 @durable.transaction("told-pay")
@@ -144,13 +145,69 @@ async def test_the_server_ends_a_poll_that_was_given_up_and_no_other_statement(d
 
 
 def shift_clock(monkeypatch, seconds):
+    """Set the clocks of this machine and of the server wrong alike."""
     now_ms = SystemClock.now_ms
     monkeypatch.setattr(SystemClock, "now_ms", lambda clock: now_ms(clock) + round(1000 * seconds))
 
 
-@pytest.mark.parametrize(("skew_s", "words"), [(7200, "7200 s ahead of"), (-60, "60 s behind"), (0, None)])
-def test_a_wrong_clock_is_named_once(db, monkeypatch, caplog, skew_s, words):
-    shift_clock(monkeypatch, skew_s)
+@pytest.fixture
+def errors_s(monkeypatch):
+    """How far this machine's clock and the server's are ahead. A test may change them at any time."""
+    errors = {"own": 0, "server": 0}
+    note = VotedWallClock.note
+    monkeypatch.setattr(VotedWallClock, "own_s", lambda _: time.time() + errors["own"])
+    monkeypatch.setattr(VotedWallClock, "note", lambda wall, others: note(wall, [each + errors["server"] for each in others]))
+    return errors
+
+
+@durable.workflow("told-trial")
+async def trial(ctx: Context, seconds: float) -> None:
+    await ctx.sleep(seconds)
+
+
+def check_nothing_is_early(runtime):
+    runtime.submit(trial, 1.0, "probe", again=True).result(60)  # long enough for a renewal, a sweep and the alarm
+    assert runtime.handle("two weeks").status() is Status.WAITING
+    assert runtime.handle("finished").status() is Status.COMPLETED
+
+
+def begin_trials(runtime):
+    runtime.submit(trial, 0, "finished").result(60)
+    runtime.submit(trial, 14 * DAY_S, "two weeks")
+    check_nothing_is_early(runtime)
+
+
+@pytest.mark.parametrize("wrong", ["own", "server"])
+@pytest.mark.parametrize("days", [40, -40])
+def test_clock_that_jumps_and_is_put_right_fires_no_timer_and_purges_nothing(db, errors_s, wrong, days):
+    with durable.open(f"{db.url}&lease=2", NodeConfig(keep=30 * DAY_S)) as runtime:
+        begin_trials(runtime)
+        for errors_s[wrong] in (days * DAY_S, 0):
+            check_nothing_is_early(runtime)
+            assert runtime.purge(30 * DAY_S) == []
+
+
+@pytest.mark.parametrize(("wrong", "days"), [("own", 40), ("server", -40)])
+def test_worker_starts_by_the_earlier_clock_and_its_correction_does_no_harm(db, errors_s, wrong, days):
+    with durable.open(db.url) as runtime:
+        begin_trials(runtime)
+    errors_s[wrong] = days * DAY_S
+    with durable.open(f"{db.url}&lease=2", NodeConfig(keep=30 * DAY_S)) as runtime:
+        check_nothing_is_early(runtime)
+        errors_s[wrong] = 0
+        check_nothing_is_early(runtime)
+        assert runtime.purge(30 * DAY_S) == []
+
+
+def test_worker_whose_clock_is_far_behind_does_not_start(db, errors_s):
+    errors_s["own"] = -3600
+    with pytest.raises(durable.StoreError, match=r"is 3\d+ s behind that of"), durable.open(db.url):
+        pass
+
+
+@pytest.mark.parametrize(("skew_s", "words"), [(7200, "7200 s ahead of"), (-30, "30 s behind"), (0, None)])
+def test_a_wrong_clock_is_named_once(db, errors_s, caplog, skew_s, words):
+    errors_s["own"] = skew_s
     with durable.open(db.url) as runtime:
         runtime.submit(remind).result()
     assert [words in message for message in caplog.messages if "clock" in message] == [True] * bool(skew_s)
