@@ -43,7 +43,7 @@ def earlier_forms(data: bytes) -> Iterator[bytes]:
 
 def drop_forbidden(json_value: Any, unset_paths: Iterable[str], error: ValueError) -> bool:
     """Delete the unset fields that a model with ``extra="forbid"`` has refused with ``error``. Returns whether there were any."""
-    problems = error.errors() if hasattr(error, "errors") else []
+    problems = getattr(error, "problems", [])  # see `pydantic_values.Misfit`
     forbidden_keys = {problem["loc"][-1] for problem in problems if problem["type"] == "extra_forbidden"}
     forbidden_fields = [(holder, key) for holder, key in _fields_at(json_value, unset_paths) if key in forbidden_keys]
     for holder, key in forbidden_fields:

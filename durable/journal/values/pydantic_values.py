@@ -176,23 +176,29 @@ def needs_aliases(model: Any) -> bool:
         return True
 
 
+class Misfit(ValueError):
+    """Replaces pydantic's `ValidationError`, whose text quotes the input. That may be a secret, and the text may reach a log."""
+
+    def __init__(self, error: Any) -> None:
+        self.problems: list[dict[str, Any]] = error.errors() if hasattr(error, "errors") else []
+        places = (".".join(map(str, problem["loc"])) for problem in self.problems)
+        lines = (f"{place}: {problem['msg']}".removeprefix(": ") for place, problem in zip(places, self.problems, strict=True))
+        super().__init__("; ".join(lines) or str(error))
+
+
 def from_json(cls: Any, data: bytes) -> Any:
-    """Raises pydantic's `ValidationError`, a `ValueError`."""
+    """Raises `Misfit`."""
     adapter, read_options = _adapter_and_options(cls)
-    return adapter.validator.validate_json(data, **read_options)
+    try:
+        return adapter.validator.validate_json(data, **read_options)
+    except ValueError as error:
+        raise Misfit(error) from None
 
 
 def from_python(cls: Any, value: Any) -> Any:
     """Like `from_json`, for decoded JSON of which some parts have been read. A strict model would refuse the other parts."""
     adapter, read_options = _adapter_and_options(cls)
-    return adapter.validate_python(value, strict=False, **read_options)
-
-
-def describe_error(error: Exception) -> str:
-    """The errors that pydantic found, without its links and without the values."""
-    field_errors = error.errors() if hasattr(error, "errors") else []
-    descriptions = []
-    for field_error in field_errors:
-        field_path = ".".join(map(str, field_error["loc"]))
-        descriptions.append(f"{field_path}: {field_error['msg']}")
-    return "; ".join(descriptions) or str(error)
+    try:
+        return adapter.validate_python(value, strict=False, **read_options)
+    except ValueError as error:
+        raise Misfit(error) from None

@@ -554,7 +554,7 @@ def _read_model(model_class: Any, marks_present: int, json_value: Any) -> Any:
 
 
 def read_pydantic(cls: Any, marks_present: int, json_value: Any) -> Any:
-    """Read a value of a type that pydantic knows. Raises pydantic's `ValidationError`, a `ValueError`."""
+    """Read a value of a type that pydantic knows. Raises `pydantic_values.Misfit`, a `ValueError`."""
     if marks_present & MODELS:
         json_value, unset_paths = marks.take_note(json_value, marks.UNSET)
         if unset_paths is not None:

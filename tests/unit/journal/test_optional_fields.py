@@ -11,6 +11,7 @@ from support.memory_nodes import in_virtual_time, open_node
 
 import durable
 from durable.journal.values import marks, optional_fields
+from durable.journal.values.pydantic_values import Misfit
 from durable.storage import InMemoryStore
 
 pytestmark = pytest.mark.usefixtures("own_registrations")
@@ -138,5 +139,5 @@ def test_only_an_unset_field_that_the_model_forbids_is_dropped():
     with pytest.raises(pydantic.ValidationError) as refusal:
         line_class(**line)
     assert not optional_fields.drop_forbidden(line, ["gift_note"], ValueError("not pydantic's"))
-    assert optional_fields.drop_forbidden(line, ["pieces", "price", "gift_note"], refusal.value)
+    assert optional_fields.drop_forbidden(line, ["pieces", "price", "gift_note"], Misfit(refusal.value))
     assert line == {"pieces": 1, "price": "free", "tip": 5}
