@@ -22,7 +22,7 @@ from __future__ import annotations
 from asyncio import CancelledError
 
 from durable.journal.entries import Status
-from durable.journal.failures import full_message
+from durable.journal.failures import HIDDEN_TEXT, full_message
 from durable.workflows.machine import INITIAL_CONTEXT_VARIABLES, running_machine
 from durable.workflows.observer import ObservedCall, ObservedEnd, Observer
 
@@ -53,7 +53,8 @@ _W3C = TraceContextTextMapPropagator()
 
 class Tracing(Observer):
     """An observer for `NodeConfig.observer` that makes an OpenTelemetry span for each submit, each attempt of a function, and each
-    end of an execution. Spans hold names, ids and errors, but no inputs or results.
+    end of an execution. Spans hold names, ids and errors, but no inputs or results. If the store is encrypted, they hold only the
+    class of an error.
 
     Args:
         tracer_provider: makes the spans; by default, the global provider.
@@ -94,6 +95,8 @@ class Tracing(Observer):
         with self._open.pop(call) as span:
             if isinstance(error, CancelledError):
                 span.set_attribute("durable.cancelled", True)
+            elif error is not None and call._is_encrypted:
+                _mark_failed(span, type(error).__qualname__, HIDDEN_TEXT)
             elif error is not None:
                 span.record_exception(error)
                 _mark_failed(span, type(error).__qualname__, str(error))
@@ -102,7 +105,8 @@ class Tracing(Observer):
         about = _about(execution.workflow, execution.workflow_id) | {"durable.status": execution.status.value}
         with self._tracer.start_span(f"finish {execution.workflow}", _context_of(execution.trace), attributes=about) as span:
             if execution.status is Status.FAILED and execution.error is not None:
-                _mark_failed(span, execution.error.qualname, full_message(execution.error))
+                message = HIDDEN_TEXT if execution._is_encrypted else full_message(execution.error)
+                _mark_failed(span, execution.error.qualname, message)
 
 
 class _SpanOfExecution(NonRecordingSpan):

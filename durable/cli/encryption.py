@@ -17,13 +17,12 @@ from durable.cli.output import usage
 from durable.errors import StoreError
 from durable.storage import open_store
 from durable.storage.diskstore import DiskStore
+from durable.storage.environment_keys import KEYS, environment_keyring
 from durable.storage.folder import engine_of
 from durable.storage.urls import is_database, named_folder
 
 if TYPE_CHECKING:
     from durable.storage.keyring import Keyring
-
-KEYS = "DURABLE_KEYS"
 
 
 def add_commands(commands: Any) -> None:
@@ -35,13 +34,8 @@ def add_commands(commands: Any) -> None:
 
 
 def given_keyring() -> Keyring | None:
-    """Return the keys in the environment. An empty variable is refused: it usually means that a secret failed to arrive."""
-    if KEYS not in os.environ:
-        return None
     with usage():
-        from durable.storage.keyring import Keyring
-
-        return Keyring.from_env(KEYS)
+        return environment_keyring()
 
 
 def _seal(options: argparse.Namespace) -> int:

@@ -14,20 +14,16 @@ reveal a change to a sealed one, but do not stop somebody who may write to the t
 from __future__ import annotations
 
 import base64
-import functools
-import logging
-import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from durable.errors import StoreError
+from durable.storage.environment_keys import KEYS, plain_store_error
 from durable.storage.format import MARK, PROOF_KEY
 
 if TYPE_CHECKING:
     from durable.storage.keyring import Keyring
 
-log = logging.getLogger("durable")
-KEYS = "DURABLE_KEYS"
 _PROOF_BYTES = 42
 _ROW = f"decode('{PROOF_KEY.hex()}', 'hex')"
 PROOFS = f"select (select encode(value, 'hex') from durable.rows where workflow_id = '' and digest = sha256({_ROW}))"
@@ -39,8 +35,9 @@ _ADD_PROOF = f"""
 _HAS_WORKERS = """
     select exists (select from durable.workers where renewed_at + lease > clock_timestamp()
                    and (session < 0 or not pg_try_advisory_xact_lock_shared(session)))"""
+_WAS_USED = "select exists (select from durable.partitions where epoch > 0) or exists (select from durable.requests)"
 _IN_JSON = b'"' + base64.b64encode(MARK)[:6]
-_ADVICE = f"Give this process the keys: pass keyring=..., or set {KEYS} for a client or the command line."
+_ADVICE = f"Give this process the keys: set {KEYS}, or pass keyring=...."
 
 Run = Callable[..., Any]
 """Runs a statement with its arguments in a transaction, and returns its cursor."""
@@ -57,6 +54,13 @@ class Cipher:
         self.proofs: str | None = None
         """The last answer to `PROOFS` that has fitted."""
 
+    @classmethod
+    def without_proofs(cls, keyring: Keyring | None) -> Cipher:
+        """Return the cipher for a database that holds only the results of transactions. It seals with the newest key."""
+        cipher = cls(keyring)
+        cipher._sealing = keyring
+        return cipher
+
     @property
     def is_on(self) -> bool:
         return self._sealing is not None
@@ -65,13 +69,7 @@ class Cipher:
         """Take the answer to `PROOFS`. Raises `StoreError` if a key is missing or wrong."""
         if not proofs:
             self.proofs = None
-            if self.keyring is None and KEYS in os.environ:
-                _warn_of_unused_keys(what)
             return
-        if self.keyring is None and not self.is_worker and KEYS in os.environ:
-            from durable.storage.keyring import Keyring
-
-            self.keyring = Keyring.from_env(KEYS)
         if self.keyring is None:
             raise StoreError(f"{what} is encrypted. Nothing was changed. {_ADVICE}")
         data = bytes.fromhex(proofs)
@@ -85,9 +83,14 @@ class Cipher:
         self.proofs = proofs
 
     @property
+    def has_unused_keys(self) -> bool:
+        """Whether this is a client of a plain schema, whose keys may be meant for another store. It must send no values."""
+        return self.keyring is not None and self.keyring._is_implicit and not self.is_worker and not self.is_on
+
+    @property
     def is_unproven(self) -> bool:
-        """Whether this process has keys and the schema has none. It must then write nothing before `prove`."""
-        return self.keyring is not None and self.proofs is None
+        """Whether this process is to bring in the schema's first key. It must then write nothing before `prove`."""
+        return self.keyring is not None and self.proofs is None and not self.has_unused_keys
 
     def wants_proof(self) -> bool:
         """Whether `prove` has anything to do. Only a worker brings in a further key."""
@@ -102,6 +105,8 @@ class Cipher:
         assert self.keyring is not None
         run("lock table durable.workers in exclusive mode")
         self.fit(run(PROOFS).fetchone()[0], what)
+        if self.keyring._is_implicit and not self.is_on and run(_WAS_USED).fetchone()[0]:
+            raise plain_store_error(what)
         if run(_HAS_WORKERS).fetchone()[0]:
             if self.is_unproven:
                 raise StoreError(f"{what} has workers without keys, and they could not read what is encrypted. Stop them first.")
@@ -136,12 +141,11 @@ class Cipher:
 
     def open_json(self, place: str, text: str) -> bytes:
         value = text.encode()
-        return self.open(place.encode(), base64.b64decode(value[1:-1])) if self.is_on and value.startswith(_IN_JSON) else value
+        return self.open(place.encode(), base64.b64decode(value[1:-1])) if value.startswith(_IN_JSON) else value
 
 
-@functools.cache
-def _warn_of_unused_keys(what: str) -> None:
-    log.warning("%s is set, but %s is not encrypted. Start its workers with the keys, or run `durable seal`.", KEYS, what)
+def not_encrypted_yet(what: str) -> StoreError:
+    return plain_store_error(what, "start its first worker with the keys, or run `durable seal` if it has been used")
 
 
 PLAIN = Cipher(is_worker=True)

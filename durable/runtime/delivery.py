@@ -90,7 +90,7 @@ class PostOffice:
         """For each finished run of a schedule that still has stragglers: the envelopes that report its end, by their keys."""
         self._held_saga_results: dict[str, tuple[bytes, Envelope, asyncio.TimerHandle]] = {}
         """For each child that `_hold_for_saga` keeps from reporting: the outbox key, the RESULT, and the wait's timer."""
-        self.unheard = failure_log.Unheard()
+        self.unheard = failure_log.Unheard(hides_text=engine.storage.keyring is not None)
 
     # --- the sender's side
 

@@ -51,6 +51,7 @@ def _log_failure(execution: Execution, parent: Address | None, failure: Failure,
         parent = None  # a schedule does not handle the failures of its runs
     shows_traceback = parent is None or log.isEnabledFor(logging.DEBUG)
     level = logging.ERROR if parent is None else logging.WARNING
+    hides_text = execution.ownership.is_encrypted
     parent_clause = "" if parent is None else f", and its parent {parent.workflow_id!r} is told"
     log.log(
         level,
@@ -58,15 +59,16 @@ def _log_failure(execution: Execution, parent: Address | None, failure: Failure,
         execution.workflow_id,
         execution.workflow_name,
         parent_clause,
-        failures.headline(failure),
-        exc_info=failures.exc_info(raised_error) if shows_traceback else None,
+        failures.headline(failure, hides_text=hides_text),
+        exc_info=failures.exc_info(raised_error, hides_text=hides_text) if shows_traceback else None,
     )
 
 
 class Unheard:
     """Logs the bad news of a child that arrives after its parent's run has ended."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, hides_text: bool) -> None:
+        self._hides_text = hides_text
         self._reported: dict[tuple[str, bytes, int, int], None] = {}
         """The subjects of the latest lines, oldest first."""
 
@@ -80,7 +82,8 @@ class Unheard:
     def report_result(self, result: Envelope) -> None:
         if result.is_detached and result.error is not None and self._is_new(result.sender, result.at_ms):
             log_format = "execution %r failed after its parent %r had ended: %s"
-            log.error(log_format, result.sender.workflow_id, result.receiver, failures.headline(result.error))
+            headline = failures.headline(result.error, hides_text=self._hides_text)
+            log.error(log_format, result.sender.workflow_id, result.receiver, headline)
 
     def report_refusal(self, parent: Address, refusal: Failure) -> None:
         """Name one child of a run whose id is taken. A run may have thousands."""

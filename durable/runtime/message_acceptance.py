@@ -166,7 +166,8 @@ def _set_aside(
             receipt = RECEIVED + keys.number(execution.run) if question_key else None
             _write_receipt(execution, mail.key, receipt, batch)
     log_format = "execution %r has set aside a message in channel %r, and goes on waiting: %s"
-    batch.report(log.warning, log_format, execution.workflow_id, mail.channel, failures.one_line(reason))
+    logged_reason = "`durable journal` says why" if execution.ownership.is_encrypted else failures.one_line(reason)
+    batch.report(log.warning, log_format, execution.workflow_id, mail.channel, logged_reason)
 
 
 def _checksum(mail: Mail) -> bytes:

@@ -24,6 +24,7 @@ from durable.errors import StoreCorrupted, StoreError
 from durable.journal import keys
 from durable.ports import Batch, Snapshot, Store, Write
 from durable.storage.diskstore import DiskStore
+from durable.storage.environment_keys import plain_store_error
 from durable.storage.format import (
     FORMAT,
     FORMAT_KEY,
@@ -94,6 +95,8 @@ class SealedStore(SealedReader[Store]):
                 (proof, keyring.seal(proof, b"")),
             ]
             if not is_sealed(store) and check_format(store) is not None:
+                if keyring._is_implicit:
+                    raise plain_store_error("the store")
                 batch.append((_MIXED, keyring.seal(_MIXED, b"")))
             store.write(batch)
             store.sync()

@@ -18,9 +18,7 @@ MOVED_FORMAT = 0x200 | FORMAT
 MARK = b"\xc1gcm\xc1"
 """Begins a sealed value. Neither JSON nor msgpack can begin with 0xc1, so no plain value does, with or without a checksum."""
 PROOF_KEY = keys.NODE + b"sealed-with"
-ENCRYPTED = (
-    "the store is encrypted. Nothing was changed; open it with NodeConfig(keyring=...), or set DURABLE_KEYS for the command line."
-)
+ENCRYPTED = "the store is encrypted. Nothing was changed; set DURABLE_KEYS, or open it with NodeConfig(keyring=...)."
 FORMAT_KEY = keys.NODE + b"format"
 MOVED_TO_KEY = keys.NODE + b"moved-to"
 

@@ -43,6 +43,8 @@ class CallOrder(msgspec.Struct, frozen=True, array_like=True):
     last_heartbeat_json: bytes
     encoding: int = 1
     """The encoding of what the body returns and reports."""
+    is_encrypted: bool = False
+    """Whether the execution's store is encrypted. The process that runs the attempt may have no keys."""
 
 
 class Progress(msgspec.Struct, frozen=True, array_like=True, tag=True):

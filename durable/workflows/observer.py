@@ -36,6 +36,7 @@ class ObservedCall(msgspec.Struct, frozen=True, eq=False):
     """The number of this attempt of the call, counted from 1."""
     is_side_effect: bool
     """True if `Context.side_effect` has made the call, and False for a call of a function."""
+    _is_encrypted: bool = False
 
 
 class ObservedEnd(msgspec.Struct, frozen=True):
@@ -53,6 +54,7 @@ class ObservedEnd(msgspec.Struct, frozen=True):
     """The error with which the execution has ended, or None if there is none."""
     seconds: float
     """The seconds from the execution's submit to its end."""
+    _is_encrypted: bool = False
 
 
 class Observer:

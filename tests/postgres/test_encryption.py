@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import psycopg
@@ -19,7 +20,7 @@ from durable.client.requests import Submit
 from durable.journal import keys
 from durable.postgres import columns, log, schema, sealing
 from durable.postgres.database import Database
-from durable.postgres.encryption import MARK
+from durable.postgres.encryption import MARK, Cipher
 from durable.postgres.transactions import _Attempt
 
 pytestmark = pytest.mark.slow
@@ -118,7 +119,7 @@ def test_no_value_is_readable_and_everything_still_works(db: Schema, environment
         assert db.sql(shown, "in-a-transaction") == [("sealed-declined", "FAILED", None, None, "(encrypted)", True)]
         assert db.one("select name from durable.steps where workflow_id = 'order-1' and step = 0") == "sealed-charge"
         with worker(db, OLD):
-            assert "order-1" in client.purge()
+            assert "order-1" in client.purge(0)
 
 
 def test_limit_holds_and_shows_its_waiters_in_an_encrypted_schema(db: Schema) -> None:
@@ -157,7 +158,7 @@ def test_a_missing_or_wrong_key_is_refused_at_the_start(db: Schema, environment)
     assert (contents(db), db.sql("select * from durable.partitions order by 1")) == before
 
 
-def test_a_plain_schema_gets_keys_only_while_no_worker_lacks_them(db: Schema, environment, caplog) -> None:
+def test_a_plain_schema_gets_keys_only_while_no_worker_lacks_them(db: Schema, environment) -> None:
     with durable.connect(db.url) as keyless:
         with worker(db, None) as orders:
             begin(orders, "order-1")
@@ -166,13 +167,13 @@ def test_a_plain_schema_gets_keys_only_while_no_worker_lacks_them(db: Schema, en
                 durable.open(f"{db.url}&lease=11", NodeConfig(keyring=OLD)),
             ):
                 pass
-            with pytest.raises(StoreError, match="not encrypted yet"), db.server.connect() as connection:
+            with pytest.raises(StoreError, match="is not encrypted"), db.server.connect() as connection:
                 durable.postgres.submit(connection, order, SECRET, schema=db.name, keyring=OLD)
         keyless.submit(order, SECRET, "queued")
         assert is_readable(db)
         environment(1)
-        with durable.connect(db.url, patience=11):
-            assert "DURABLE_KEYS is set, but" in caplog.text
+        with pytest.raises(StoreError, match=r"not encrypted.*durable seal"), worker(db, None):
+            pass
         assert main(["seal", "--store", db.url]) == 0
         assert not is_readable(db)
         with pytest.MonkeyPatch.context() as patch, pytest.raises(StoreError, match="is encrypted"):
@@ -181,6 +182,27 @@ def test_a_plain_schema_gets_keys_only_while_no_worker_lacks_them(db: Schema, en
     with worker(db, OLD) as orders:
         finish(orders, "order-1")
         assert orders.handle("queued").ask("card", "?", timeout=60) == "?"
+    assert not is_readable(db)
+
+
+def test_client_with_the_variable_sends_no_value_until_a_worker_has_brought_in_the_keys(db, environment):
+    environment(1)
+    with durable.connect(db.url) as client:
+        assert client.list() == []
+        with pytest.raises(StoreError, match="start its first worker"):
+            client.submit(order, SECRET)
+        with pytest.raises(StoreError, match="start its first worker"), db.server.connect() as connection:
+            durable.postgres.submit(connection, order, SECRET, schema=db.name)
+        with worker(db, None):
+            begin(client, "order-1")
+    assert not is_readable(db)
+
+
+def test_clients_may_start_first_on_a_new_schema_that_was_sealed(db, environment):
+    environment(1)
+    assert main(["seal", "--store", db.url]) == 0
+    with durable.connect(db.url) as client:
+        client.submit(order, SECRET)
     assert not is_readable(db)
 
 
@@ -274,8 +296,9 @@ def test_a_client_from_before_a_seal_says_that_it_lacks_the_key(db: Schema, envi
             handle.journal()
         with pytest.raises(StoreError, match="is encrypted"):
             keyless.list(labels={"shop": "main"})
-        environment(1)
-        assert [one.workflow_id for one in keyless.list(labels={"shop": "main"})] == ["order-1"]
+    environment(1)
+    with durable.connect(db.url) as client:
+        assert [one.workflow_id for one in client.list(labels={"shop": "main"})] == ["order-1"]
 
 
 @asynchronous
@@ -338,6 +361,43 @@ def test_the_result_of_a_transaction_is_sealed_and_found_again(db: Schema, monke
     assert SECRET.encode() not in base64.b64decode(seen[0])
 
 
+def test_result_in_another_database_is_sealed_and_a_repeat_waits_for_its_key(db, tmp_path, monkeypatch, caplog):
+    runs = []
+
+    @durable.transaction("sealed-elsewhere", database=db.url)
+    def book(connection) -> str:
+        runs.append(1)
+        return SECRET
+
+    @durable.workflow("sealed-booking-elsewhere")
+    async def booking(ctx: durable.Context) -> str:
+        return await ctx.call(book)
+
+    def again_with_wrong_keys(self, body, run=_Attempt.run_blocking):  # as after a failover to a node with other keys
+        run(self, body)
+        right, self._cipher = self._cipher, Cipher.without_proofs(WRONG)
+        with ThreadPoolExecutor() as threads:
+            repeat = threads.submit(run, self, body)
+            wait_for(lambda: "Give all nodes the same keys" in caplog.text, "the warning")
+            self._cipher = right
+            return repeat.result()
+
+    monkeypatch.setattr(_Attempt, "run_blocking", again_with_wrong_keys)
+    with durable.open(tmp_path, NodeConfig(keyring=OLD)) as orders:
+        assert orders.submit(booking).result(60) == SECRET
+    assert runs == [1]
+    assert not is_readable(db)
+
+
+def test_variable_does_not_encrypt_a_plain_folder_by_moving_it(db, environment, tmp_path, capsys):
+    durable.open(tmp_path).start().close()
+    environment(1)
+    assert main(["move", str(tmp_path), db.url]) == 1
+    assert "run `durable seal` before you move it" in capsys.readouterr().err
+    assert main(["seal", "--store", str(tmp_path)]) == 0
+    assert main(["move", str(tmp_path), db.url]) == 0
+
+
 def test_an_encrypted_folder_moves_and_stays_encrypted(db: Schema, environment, tmp_path: Path, capsys) -> None:
     with durable.open(tmp_path, NodeConfig(keyring=OLD)) as orders:
         begin(orders, "order-1")
@@ -352,8 +412,6 @@ def test_an_encrypted_folder_moves_and_stays_encrypted(db: Schema, environment, 
     for keyring in (OLD, BOTH, None):
         with pytest.raises(StoreError, match="was moved to"), durable.open(tmp_path, NodeConfig(keyring=keyring)):
             pass
-    with pytest.raises(StoreError, match="is encrypted"), worker(db, None):
-        pass
-    with worker(db, OLD) as orders:
+    with worker(db, None) as orders:
         finish(orders, "order-1")
         assert orders.handle("order-1").metadata().status is Status.COMPLETED

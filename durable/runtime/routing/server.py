@@ -203,6 +203,7 @@ class CallServer:
         operation.payload = CallWork(function, NO_RETRY, None)
         self._jobs[job] = None
         try:
+            self._runner.is_encrypted = order.is_encrypted
             problem = _find_missing_type(function, order)
             if problem is None:
                 self._runner.start(job, operation, order.last_heartbeat_json, job, encoding=order.encoding)

@@ -52,9 +52,10 @@ def both_keys(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("engine", DISK_ENGINES)
-def test_seal_leaves_neither_plain_text_nor_a_need_for_old_keys(engine: str, tmp_path: Path, both_keys: None) -> None:
+def test_seal_leaves_neither_plain_text_nor_a_need_for_old_keys(engine: str, tmp_path: Path, request) -> None:
     url = f"{engine}:{tmp_path}"
     pay(url, None, "plain")
+    request.getfixturevalue("both_keys")
     pay(url, OLD, "old")
     assert files_hold(tmp_path)
     assert files_hold(tmp_path, keyring.MARK + b"\1")
@@ -123,13 +124,40 @@ def test_format_of_a_sealed_value_is_stable() -> None:
     assert OLD.unseal(b"row", value) == b"7"
 
 
-def test_commands_use_the_keys_but_do_not_seal_a_plain_store(tmp_path: Path, both_keys: None, capsys) -> None:
-    for name, ring in (("plain", None), ("sealed", BOTH)):
-        pay(url := str(tmp_path / name), ring, "first")
-        assert main(["export", "first", "--store", url]) == 0
-        assert CARD in capsys.readouterr().out
-        assert main(["purge", "--store", url]) == 0
-        pay(url, ring, "second")
+def test_variable_encrypts_a_new_store_and_opens_it_again(tmp_path, both_keys):
+    for workflow_id in ("first", "second"):
+        pay(str(tmp_path), None, workflow_id)
+    assert not files_hold(tmp_path)
+    assert main(["export", "first", "--store", str(tmp_path)]) == 0
+
+
+def test_variable_leaves_a_plain_store_plain_and_adds_no_value_to_it(tmp_path, request, capsys):
+    pay(url := str(tmp_path), None, "first")
+    request.getfixturevalue("both_keys")
+    before = rows_of(url)
+    with pytest.raises(StoreError, match=r"not encrypted.*durable seal.*unset DURABLE_KEYS"):
+        pay(url, None, "second")
+    assert main(["submit", "pay_by_card", "--input", '"4111"', "--app", __name__, "--store", url]) == 1
+    assert "is not encrypted" in capsys.readouterr().err
+    assert rows_of(url) == before
+    assert main(["export", "first", "--store", url]) == 0
+    assert main(["purge", "--older-than=0", "--store", url]) == 0
+    assert main(["seal", "--store", url]) == 0
+    pay(url, None, "second")
+
+
+@asynchronous
+async def test_variable_that_arrives_beside_a_plain_host_leaves_it_the_folder(tmp_path, request):
+    async with durable.open(tmp_path) as plain:
+        request.getfixturevalue("both_keys")
+        async with durable.connect(tmp_path) as client:
+            assert await client.list() == []
+            with pytest.raises(StoreError, match="is not encrypted"):
+                await client.submit(pay_by_card, CARD)
+        with pytest.raises(StoreError, match="is not encrypted"):
+            await durable.open(tmp_path, host=True)
+        assert await (await plain.submit(pay_by_card, "plain")) == "plain"
+    assert not files_hold(tmp_path)
 
 
 @pytest.mark.parametrize("text", ["", "hunter2", "hunter2:1", "1:hunter2", "1:hunter22", "1:AAAA,1:AAAA", "0:" + "A" * 43 + "="])
@@ -168,9 +196,12 @@ async def test_a_node_of_a_cluster_is_sealed_and_so_is_what_is_recovered_from_it
 @asynchronous
 async def test_processes_that_disagree_about_keys_say_so(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     async with durable.open(tmp_path) as plain, durable.open(tmp_path, NodeConfig(keyring=OLD)) as keyed:
-        assert "has no keyring" in caplog.text
+        with pytest.raises(StoreError, match="stop its host"):
+            await keyed.submit(pay_by_card, CARD)
         await plain.close()
-        await keyed.totals()
+        await until(lambda: keyed.host is not None and keyed.host.has_keyring)
+        await keyed.submit(pay_by_card, CARD)
+        assert not files_hold(tmp_path)
         async with durable.open(tmp_path):
             await keyed.close()
             await until(lambda: "cannot take over" in caplog.text and "is encrypted" in caplog.text)
