@@ -79,7 +79,7 @@ def add_cluster(commands: Any, as_json: argparse.ArgumentParser) -> None:
     node.add_argument("--config", metavar="MODULE:NAME", help=postgres.CONFIG)
     postgres.add_serves(node)
     node.add_argument("--witness", action="store_true", help="keep journals and vote, but run nothing; needs --data")
-    node.add_argument("--bootstrap", action="store_true", help="found a new cluster with this node alone; others can then join it")
+    node.add_argument("--bootstrap", action="store_true", help="found a cluster of this node alone; on an empty folder, name no seeds")
     node.add_argument("--insecure", action="store_true", help="listen beyond this machine without a key")
     node.set_defaults(command=_node)
     cluster_admin.add_commands(commands, cluster, as_json)

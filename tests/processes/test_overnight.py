@@ -118,7 +118,7 @@ def test_a_node_at_its_limit_of_descriptors_refuses_clients_says_so_once_and_let
                 await order(await stack.enter_async_context(fleet.client()), *(f"{number}-{each}" for each in range(10)))
 
     fleet.seeds = fleet.seeds[:1]
-    fleet.start(1, through=["prlimit", "--nofile=120:120"])
+    fleet.start(1, "--bootstrap", through=["prlimit", "--nofile=120:120"])
     fleet.until_healthy()
     asyncio.run(run())
     assert fleet.nodes[1].poll() is None

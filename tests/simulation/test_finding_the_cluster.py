@@ -24,16 +24,20 @@ C = "node-3"
 D = "node-4"
 E = "node-5"
 CHAPTERS = Path(__file__).parents[2] / "book" / "chapters"
+WITH_BOOTSTRAP: set[str] = set()
+"""The machines whose next start has ``--bootstrap``."""
 
 
 def make_command_line_node(world: SimWorld, machine: str, *ports: Any) -> ClusterNode:
     """Make a node that joins as ``durable node`` does. The machine ``copy-1`` runs a node named ``node-1``."""
+    has_flag = machine in WITH_BOOTSTRAP
+    WITH_BOOTSTRAP.discard(machine)
     node = make_runner(world, machine, *ports)
     object.__setattr__(node.config, "node_id", machine.replace("copy", "node"))
 
     async def join_after_listening() -> None:
         del node.join
-        await node._join_after_listening()
+        await node._join_after_listening(bootstrap=has_flag)
 
     node.join = join_after_listening
     return node
@@ -65,9 +69,16 @@ def until_healthy(world: SimWorld, machine: str, voter_count: int) -> None:
 
 
 def start_cluster(world: SimWorld, machines: Sequence[str], seeds: Sequence[str]) -> None:
+    if len(seeds) < 2:
+        WITH_BOOTSTRAP.add(machines[0])
     for machine in machines:
         world.start(machine, seeds=seeds)
     until_healthy(world, machines[0], len(machines))
+
+
+def refusal(world: SimWorld) -> str:
+    (ending,) = [line for line in world.trace if "JoinRejected" in line]
+    return ending
 
 
 def destroy_disk(world: SimWorld, machine: str) -> None:
@@ -116,17 +127,43 @@ def test_a_node_that_stalls_while_it_listens_still_hears_its_cluster(world: SimW
     until_healthy(world, A, 3)
 
 
-def test_a_node_that_nobody_calls_says_why_it_waits_and_then_founds_a_cluster(
-    world: SimWorld, caplog: pytest.LogCaptureFixture
+@pytest.mark.parametrize("seeds", [(), (A,)], ids=["no seeds", "its own seed"])
+def test_a_node_that_nobody_calls_says_why_it_waits_and_then_asks_for_bootstrap(
+    world: SimWorld, seeds: Sequence[str], caplog: pytest.LogCaptureFixture
 ) -> None:
-    world.start(A, seeds=())
+    world.start(A, seeds=seeds)
     world.run(0.1)
     world.spawn(A, keep_log(world.node(A)))
     world.run(LISTEN_S - 1.0)
     assert not cluster_id(world, A)
     assert "node-1 waits: its folder is empty, so it listens for 5 s" in caplog.text
     world.run(2.0)
-    assert health(world, A).ok
+    assert "pass --bootstrap" in refusal(world)
+    start_cluster(world, (A,), seeds=seeds)
+
+
+def test_bootstrap_on_an_empty_disk_with_other_seeds_is_refused(world: SimWorld) -> None:
+    WITH_BOOTSTRAP.add(A)
+    world.start(A, seeds=(A, B, C))
+    world.run(0.5)
+    assert "Leave out --bootstrap" in refusal(world)
+    start_cluster(world, (A, B, C), seeds=(A, B, C))
+
+
+def test_bootstrap_is_refused_once_a_node_without_other_seeds_has_peers(world: SimWorld) -> None:
+    start_cluster(world, (A, B, C), seeds=(A,))
+    WITH_BOOTSTRAP.add(A)
+    world.restart(A, seeds=(A,))
+    world.run(0.5)
+    assert "Start it without --bootstrap" in refusal(world)
+
+
+@pytest.mark.parametrize("machines", [(A,), (A, B, C)], ids=["alone", "with other seeds"])
+def test_bootstrap_may_stay_where_it_cannot_found_a_second_cluster(world: SimWorld, machines: Sequence[str]) -> None:
+    start_cluster(world, machines, seeds=machines)
+    WITH_BOOTSTRAP.add(A)
+    world.restart(A, seeds=machines)
+    until_healthy(world, A, len(machines))
 
 
 def test_a_founder_does_not_take_the_other_founder_for_its_old_cluster(world: SimWorld) -> None:
@@ -162,7 +199,7 @@ def test_a_node_that_has_its_disk_does_not_listen(world: SimWorld) -> None:
 
 @pytest.fixture
 def two_clusters(world: SimWorld) -> SimWorld:
-    """The first node has founded a cluster of its own on a new disk, because it was cut off while it listened."""
+    """The first node has founded a cluster of its own on a new disk, because it had ``--bootstrap`` and no seeds."""
     start_cluster(world, (A, B, C), seeds=(A,))
     destroy_disk(world, A)
     world.partition([[A], [B, C]])
@@ -192,8 +229,7 @@ def test_the_log_says_to_keep_the_folders_of_two_clusters(two_clusters: SimWorld
 def test_a_refusal_says_to_keep_the_folders_of_two_clusters(two_clusters: SimWorld) -> None:
     two_clusters.restart(A, seeds=(A, B, C))
     two_clusters.run(5.0)
-    (ending,) = [line for line in two_clusters.trace if "JoinRejected" in line]
-    check_advice(ending)
+    check_advice(refusal(two_clusters))
 
 
 def test_a_client_says_to_keep_the_folders_of_two_clusters(two_clusters: SimWorld) -> None:
@@ -229,6 +265,14 @@ def test_health_notes_a_dead_seed_that_the_cluster_has_removed(world: SimWorld) 
     until_healthy(world, B, 3)
     (note,) = health_through(world, A, B, C).notes
     assert "node-1:7800" in note
+
+
+def test_too_few_voters_are_not_healthy_while_a_seed_is_silent(world: SimWorld) -> None:
+    start_cluster(world, (A, B), seeds=(A,))
+    assert health_through(world, A, B).ok
+    (problem,) = health_through(world, A, B, C).problems
+    assert "only 2 voters" in problem.text
+    assert "node-3:7800" in problem.text
 
 
 # Copied folders

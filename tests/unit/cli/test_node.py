@@ -126,7 +126,7 @@ def test_a_node_runs_the_workflows_of_its_app(
     paths = os.pathsep.join([str(tmp_path), os.environ.get("PYTHONPATH", "")])
     for start in ("first", "second"):
         options = ("--id", "a", "--data", str(tmp_path / "a.db"), "--app", "cubes_app")
-        founds = ("--bootstrap", "--seeds", "127.0.0.1:1") if start == "first" else ()
+        founds = ("--bootstrap",) if start == "first" else ()
         with node(*options, *founds, PYTHONPATH=paths) as process:
             address = line(process, "listens on").rpartition(" ")[2]
             assert main(["submit", "cubes", "--input", "3", "--id", "cube-3", "--wait", "--seeds", address]) == 0, start
