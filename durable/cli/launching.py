@@ -29,6 +29,7 @@ from durable.cli.store_access import (
     given_seeds,
     is_remote,
 )
+from durable.errors import NotSecured
 from durable.os_compat import run
 from durable.storage.urls import is_database, without_password
 
@@ -80,7 +81,7 @@ def add_cluster(commands: Any, as_json: argparse.ArgumentParser) -> None:
     postgres.add_serves(node)
     node.add_argument("--witness", action="store_true", help="keep journals and vote, but run nothing; needs --data")
     node.add_argument("--bootstrap", action="store_true", help="found a cluster of this node alone; on an empty folder, name no seeds")
-    node.add_argument("--insecure", action="store_true", help="listen beyond this machine without a key")
+    node.add_argument("--insecure", action="store_true", help="run without a key, even with --data or beyond this machine")
     node.set_defaults(command=_node)
     cluster_admin.add_commands(commands, cluster, as_json)
 
@@ -153,5 +154,11 @@ def _node(options: argparse.Namespace) -> int:
         raise UsageError(str(error)) from error
     if (options.config or options.serves or options.app or options.witness or options.bootstrap) and not options.data:
         raise UsageError("--serves, --config, --app, --witness and --bootstrap need a store: name its folder with --data")
+    if options.data and not (config.secrets or config.insecure):
+        raise NotSecured(
+            f"{config.node_id} has no key, so anybody who reaches {config.bind_address}, such as another user of this machine, "
+            "could read its journals and submit work. It did not start. Set CLUSTER_SECRET_KEY to the same random value for every "
+            'node and client, made by python -c "import secrets; print(secrets.token_hex(32))"; or pass --insecure'
+        )
     asyncio.run(run_node(config, options.data, bootstrap=options.bootstrap, node_config=node_config))
     return OK

@@ -17,6 +17,7 @@ CLUSTER_INSECURE        1: ``insecure``
 
 **Closed by default.** Anyone who can send a node a packet can take its cluster apart. So a node without a key listens only on the
 loopback address: `check_secured` refuses any other. ``insecure`` overrides that, at the price of a warning every minute.
+Every user of a machine can reach its loopback address, so ``durable node --data`` needs a key or ``insecure`` there too.
 
 **Limits.** ``replicas``, ``partitions`` and ``virtual_nodes_per_node`` are fixed when a cluster is founded: a node with other
 values is refused, and told which.

@@ -26,7 +26,7 @@ config = durable.NodeConfig(observer=Leave())
 
 
 @pytest.mark.parametrize(
-    "command", ["serve data", "serve --store data", "node --id one --bind 127.0.0.1:0 --bootstrap --data data"]
+    "command", ["serve data", "serve --store data", "node --id one --bind 127.0.0.1:0 --bootstrap --insecure --data data"]
 )
 @pytest.mark.slow
 def test_the_observer_of_the_config_is_called(command: str, tmp_path: Path) -> None:

@@ -143,6 +143,16 @@ def test_node_on_a_public_address_without_a_key_does_not_start() -> None:
         assert process.wait(20) == 1
 
 
+def test_node_with_data_needs_a_key_on_the_loopback_address_too(tmp_path: Path) -> None:
+    options = ("--id", "a", "--data", str(tmp_path / "a.db"), "--bootstrap")
+    with node(*options, CLUSTER_SECRET_KEY="") as process:
+        assert "Set CLUSTER_SECRET_KEY" in line(process, "")
+        assert process.wait(20) == 1
+    assert list(tmp_path.iterdir()) == []
+    with node(*options, "--insecure", CLUSTER_SECRET_KEY="") as process:
+        line(process, "a has joined")
+
+
 def test_node_refused_by_a_cluster_exits_with_the_reason() -> None:
     with node("--id", "a") as first:
         address = line(first, "listens on").rpartition(" ")[2]
