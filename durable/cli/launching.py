@@ -80,7 +80,9 @@ def add_cluster(commands: Any, as_json: argparse.ArgumentParser) -> None:
     node.add_argument("--config", metavar="MODULE:NAME", help=postgres.CONFIG)
     postgres.add_serves(node)
     node.add_argument("--witness", action="store_true", help="keep journals and vote, but run nothing; needs --data")
-    node.add_argument("--bootstrap", action="store_true", help="found a cluster of this node alone; on an empty folder, name no seeds")
+    node.add_argument(
+        "--bootstrap", action="store_true", help="found a cluster of this node alone; on an empty folder, name no seeds"
+    )
     node.add_argument("--insecure", action="store_true", help="run without a key, even with --data or beyond this machine")
     node.set_defaults(command=_node)
     cluster_admin.add_commands(commands, cluster, as_json)

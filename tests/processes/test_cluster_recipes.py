@@ -212,6 +212,43 @@ def test_every_order_is_in_the_one_cluster_after_all_the_recipes_in_a_row(machin
     assert machines.ids_at(REHEARSAL, REHEARSAL_SECRET) == restored_ids
 
 
+def holds_plain_text(machines: Machines, number: int) -> bool:
+    return any(b"paid first" in file.read_bytes() for file in machines.store(number).iterdir())
+
+
+def test_members_get_their_keys_one_at_a_time_and_a_new_disk_needs_them(machines: Machines) -> None:
+    keys = machines.run("seal", "--new-key").stdout.strip()
+    with_keys = f"export DURABLE_KEYS={keys}\n"
+    machines.start_by(1, FROM_ONE_NODE)
+    for number in (2, 3):
+        machines.start_by(number, usual_start(number))
+    machines.until_all_three_vote()
+    assert holds_plain_text(machines, 3)
+
+    for number in (1, 2, 3):
+        assert machines.end(number, signal.SIGTERM) == 0
+        assert machines.run("seal", "--store", str(machines.store(number)), DURABLE_KEYS=keys).returncode == 0
+        machines.start_by(number, with_keys + usual_start(number))
+        notes = machines.until_healthy()["notes"]
+        assert sum("plain text" in note for note in notes) == 3 - number
+
+    machines.destroy_disk(3)
+    machines.start_by(3, usual_start(3))
+    assert machines.nodes[3].wait(PATIENCE_S) == 1
+    assert "DURABLE_KEYS" in machines.log(3).splitlines()[-1]
+    machines.start_by(3, with_keys + usual_start(3))
+    machines.until_all_three_vote()
+    check_each_order_ran_once(machines, ["first"])
+
+    for number in (1, 2, 3):
+        assert machines.end(number, signal.SIGTERM) == 0
+        assert not holds_plain_text(machines, number)
+        shutil.copytree(machines.store(number), machines.home(REHEARSAL) / "backup" / f"node-{number}.db")
+    machines.start_by(REHEARSAL, with_keys + REHEARSE, REHEARSAL_SECRET)
+    eventually(lambda: "has joined" in machines.log(REHEARSAL))
+    assert machines.ids_at(REHEARSAL, REHEARSAL_SECRET) == ["first"]
+
+
 def grow_without_seeds_for_the_first_node(machines: Machines) -> None:
     """Grow to three as the manual of 0.10.0 says."""
     machines.start_by(1, with_seeds(FROM_ONE_NODE, ""))

@@ -204,6 +204,25 @@ def test_replica_serves_a_result_only_if_it_cannot_have_missed_a_purge(
     with_nodes(3, body)
 
 
+@pytest.mark.parametrize("role", ["joiner", "witness", "founder"])
+def test_a_new_node_without_keys_ends_when_it_meets_an_encrypted_one(role: str) -> None:
+    async def run() -> None:
+        encrypted = node_of("a", NodeStorage.make(InMemoryStore.open(), durable.Keyring({1: bytes(32)})))
+        plain = node_of("b", witness=role == "witness")
+        seeds = [await encrypted.start(), await plain.start()]
+        try:
+            async with asyncio.timeout(20):
+                await encrypted.join(seeds=seeds if role == "founder" else [])
+                with pytest.raises(JoinRejected, match="DURABLE_KEYS"):
+                    await plain.join(seeds=seeds)
+                    await plain.closed()  # a seed may have answered before the first frame came
+            assert not plain.view().cluster_id
+        finally:
+            await asyncio.gather(encrypted.close(), plain.close())
+
+    asyncio.run(run())
+
+
 def test_nodes_that_advertise_names_found_a_cluster() -> None:
     async def body(nodes: list[ClusterNode]) -> None:
         assert {member.address.host for member in nodes[0].members()} == {"localhost"}
