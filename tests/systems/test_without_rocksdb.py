@@ -49,7 +49,9 @@ def test_opening_a_folder_names_the_remedy_and_creates_nothing(tmp_path):
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.parametrize("command", ["list --store", "send order-7 address 1 --store", "node --id a --bind 127.0.0.1:0 --insecure --data"])
+@pytest.mark.parametrize(
+    "command", ["list --store", "send order-7 address 1 --store", "node --id a --bind 127.0.0.1:0 --insecure --data"]
+)
 def test_a_command_on_a_folder_names_the_remedy_in_one_line(command, tmp_path: Path):
     for name in ("CURRENT", "IDENTITY"):  # by which the library recognises a store of RocksDB
         (tmp_path / name).touch()

@@ -116,7 +116,7 @@ class Election:
     def may_campaign(self) -> bool:
         replica = self.replica
         shared = self.replica.shared
-        if not shared.is_electable or shared.me in shared.witnesses or replica.owner is not None:
+        if not (shared.is_electable and shared.knows_time) or shared.me in shared.witnesses or replica.owner is not None:
             return False
         return replica.may_vote()
 

@@ -60,6 +60,8 @@ class SharedState:
         """R7. Why this node's disk cannot be trusted, or empty if it can. Unrelated to SWIM's suspicion."""
         self.is_electable = True
         """Whether this node stands for election. False if it is leaving or is a witness."""
+        self.knows_time = True
+        """False while the shell can't tell whether its wall clock is right. The node then votes, but does not stand."""
         self.unelectable_nodes: dict[NodeId, None] = {}
         """The other nodes that have said that they do not stand for election."""
         self.prepare_move: Callable[[int], bool] = lambda partition: True
@@ -88,7 +90,7 @@ class SharedState:
 
     def may_own(self, node: NodeId) -> bool:
         """Whether a node is alive and willing to own a partition."""
-        is_electable = self.is_electable if node == self.me else node not in self.unelectable_nodes
+        is_electable = self.is_electable and self.knows_time if node == self.me else node not in self.unelectable_nodes
         return is_electable and node in self.live_nodes and node not in self.witnesses
 
     def persist(self, writes: Sequence[Write]) -> int:

@@ -195,8 +195,8 @@ def test_replica_serves_a_result_only_if_it_cannot_have_missed_a_purge(
             assert await node.handle("told").result(timeout=10) == 8
         assert asked == []
         for node in nodes:
-            now_ms = node._clock.now_ms
-            monkeypatch.setattr(node._clock, "now_ms", lambda now_ms=now_ms: now_ms() + 3_600_000)
+            now_ms = node._host.engine.clock.now_ms
+            monkeypatch.setattr(node._host.engine.clock, "now_ms", lambda now_ms=now_ms: now_ms() + 3_600_000)
         for node in nodes:
             assert await node.handle("told").result(timeout=10) == 8
         assert set(asked) == set(others)
