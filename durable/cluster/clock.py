@@ -55,7 +55,7 @@ class ClusterClock:
         self._offset_s_by_peer = {peer: offset_s for peer, offset_s in self._offset_s_by_peer.items() if peer in voters}
         others_s = [monotonic_s() + offset_s for offset_s in self._offset_s_by_peer.values()]
         self._wall.note(others_s)
-        is_confirmed = any(abs(other_s - self._wall.own_s()) <= SKEW_MAX_S for other_s in others_s)
-        if not shared.knows_time and (is_confirmed or len(others_s) > 1 or list(voters) == [shared.me]):
-            shared.knows_time = True
-            shared.change_count += 1
+        if not shared.knows_time:
+            is_confirmed = any(abs(other_s - self._wall.own_s()) <= SKEW_MAX_S for other_s in others_s)
+            shared.knows_time = is_confirmed or len(others_s) > 1 or list(voters) == [shared.me]
+            shared.doubts_time = bool(others_s) and not shared.knows_time

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import signal
 import sys
 import time
@@ -97,6 +98,15 @@ def check_no_harm_once_corrected(fleet: Clocks, client: BlockingClient) -> None:
 def test_a_clock_that_jumps_is_outvoted(fleet: Clocks, client: BlockingClient, ahead_s: int) -> None:
     fleet.set_clock(1, ahead_s)
     check_no_harm_once_corrected(fleet, client)
+
+
+def test_a_node_that_returns_with_a_wrong_clock_gives_a_lone_survivor_its_majority(fleet: Clocks, client: BlockingClient) -> None:
+    for number in (1, 3):
+        fleet.end(number, signal.SIGKILL)
+    fleet.start_at(1, -YEAR_S)
+    submit(client, "meanwhile")
+    view = json.loads(fleet.run("members", "--json", "--seeds", fleet.address(1)).stdout)
+    assert view["copies"]["owned"] == 0
 
 
 @pytest.mark.parametrize("ahead_s", [YEAR_S, -YEAR_S], ids=["fast", "slow"])

@@ -61,7 +61,9 @@ class SharedState:
         self.is_electable = True
         """Whether this node stands for election. False if it is leaving or is a witness."""
         self.knows_time = True
-        """False while the shell can't tell whether its wall clock is right. The node then votes, but does not stand."""
+        """False while the shell can't tell whether its wall clock is right. The node then votes, but does not campaign."""
+        self.doubts_time = False
+        """Whether ``knows_time`` is False because clocks disagree. Only that may last, so only then are the other nodes told."""
         self.unelectable_nodes: dict[NodeId, None] = {}
         """The other nodes that have said that they do not stand for election."""
         self.prepare_move: Callable[[int], bool] = lambda partition: True
@@ -90,7 +92,7 @@ class SharedState:
 
     def may_own(self, node: NodeId) -> bool:
         """Whether a node is alive and willing to own a partition."""
-        is_electable = self.is_electable and self.knows_time if node == self.me else node not in self.unelectable_nodes
+        is_electable = self.is_electable and not self.doubts_time if node == self.me else node not in self.unelectable_nodes
         return is_electable and node in self.live_nodes and node not in self.witnesses
 
     def persist(self, writes: Sequence[Write]) -> int:

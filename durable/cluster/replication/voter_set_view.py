@@ -146,7 +146,7 @@ class Voters:
         shared = self.shared
         voter_set = self.voter_set
         cluster_id = voter_set.cluster_id if voter_set else b""
-        stands_for_election = shared.is_electable and shared.knows_time and not self.is_witness
+        stands_for_election = shared.is_electable and not shared.doubts_time and not self.is_witness
         return Hello(shared.store_id, cluster_id, self._saved_version(), stands_for_election)
 
     def _saved_version(self) -> int:
