@@ -99,12 +99,15 @@ def ask_remote(options: argparse.Namespace, ask: Callable[[Client], Awaitable[T]
 
 
 def given_folder(path: str | None) -> Path:
+    from durable.storage.folder import refuse_if_shut_out
     from durable.storage.urls import named_folder
 
     try:
-        return named_folder(path or "durable-data")
+        folder = named_folder(path or "durable-data")
     except ValueError as error:
         raise UsageError(f"--store: {error}") from error
+    refuse_if_shut_out(folder)
+    return folder
 
 
 _complain_once = functools.cache(complain)

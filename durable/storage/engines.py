@@ -39,7 +39,9 @@ class DiskEngine(NamedTuple):
 ENGINES = {
     # RocksDB has all of LevelDB's files, so it comes first. Its backups lack IDENTITY.
     "RocksDB": DiskEngine(
-        "durable.storage.rocksdb:RocksDBStore", root="CURRENT", signs=("IDENTITY*", "OPTIONS-*", "rocksdict-config.json", "*.sst")
+        "durable.storage.rocksdb:RocksDBStore",
+        root="CURRENT",
+        signs=("IDENTITY*", "OPTIONS-*", "rocksdict-config.json", "[0-9]*.sst"),
     ),
     "LevelDB": DiskEngine("durable.storage.leveldb:LevelDBStore", root="CURRENT"),
 }

@@ -30,6 +30,7 @@ from pathlib import Path
 
 from durable.errors import StoreLocked
 from durable.os_compat import BINARY, LINUX, is_locked, lock, unlock
+from durable.world import program_name
 
 SYNCED = "SYNCED"
 """This library's own file in an engine's folder. Engines never delete files that they do not recognise."""
@@ -106,7 +107,7 @@ def locked(folder: Path) -> StoreLocked:
         who = "another process (the system does not say which)"
         remedy = "Stop that process, or choose another folder."
     else:
-        who = f"another process: pid {pid}{_command_line(pid)}"
+        who = f"another process: pid {pid}{_program_of(pid)}"
         remedy = "Stop that process, or choose another folder. To read beside it: durable.storage.open_read_only."
     return StoreLocked(f"{folder} is held by {who}. Nothing was touched and nothing is lost. {remedy}")
 
@@ -172,9 +173,12 @@ def _pids(file: Path, kind: str) -> list[int]:
     return [pid for _, pid in sorted(found)]
 
 
-def _command_line(pid: int) -> str:
+def _program_of(pid: int) -> str:
+    """Return the name of a process's program in brackets. Its arguments are left out, because they may be secret."""
     try:
-        words = Path(f"/proc/{pid}/cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace").strip()
+        words = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).rstrip("\0").split("\0")
+        if not Path(words[0]).name.startswith("python"):  # any word of another program's may be an argument, even the first
+            words = [os.fsdecode(Path(f"/proc/{pid}/comm").read_bytes())]
     except OSError:
         return ""
-    return f" ({words[:200]})" if words else ""
+    return f" ({program_name(words)})"

@@ -43,7 +43,7 @@ from durable.storage.folder import typed_error
 from durable.storage.folder_lock import Hold
 from durable.storage.fork_safety import keep_for_ever
 from durable.storage.read_only import copy_tables_and_logs
-from durable.storage.torn_writes import logs_of
+from durable.storage.torn_writes import is_foreign, logs_of
 
 try:
     import plyvel
@@ -93,7 +93,7 @@ class LevelDBStore(DiskStore):
     def __init__(self, folder: Path, db: Any, hold: Hold) -> None:
         super().__init__(folder, hold)
         self._db = db
-        self._named = 0  # the number of the newest log whose directory entry is durable; logs count from 1
+        self._named = set[Path]()  # the logs whose directory entries are durable
         self._gap = _Gap(b"", b"", 0)
 
     @classmethod
@@ -158,9 +158,12 @@ class LevelDBStore(DiskStore):
                 _fsync(log)
             except FileNotFoundError:  # it has already become a table
                 continue
-        if logs and (newest := int(logs[-1].stem)) > self._named:
+            except PermissionError:
+                if not is_foreign(log):
+                    raise
+        if not self._named.issuperset(logs):
             _fsync(self.folder)
-            self._named = newest
+            self._named = set(logs)
 
     def _compact(self, low: bytes, high: bytes) -> None:
         self._db.compact_range(start=low, stop=high)

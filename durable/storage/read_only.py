@@ -37,9 +37,9 @@ from durable.errors import StoreCorrupted, StoreError
 from durable.os_compat import copy_file, make_room_for_tables
 from durable.storage.diskstore import DiskStore
 from durable.storage.engines import ENGINES
-from durable.storage.folder import engine_of, typed_error
+from durable.storage.folder import engine_of, refuse_if_shut_out, typed_error
 from durable.storage.folder_lock import SYNCED, seems_held
-from durable.storage.torn_writes import cut_torn_end, is_log
+from durable.storage.torn_writes import cut_torn_end, is_foreign, is_log, is_table
 from durable.storage.urls import folder_of
 
 ATTEMPTS_MAX = 100
@@ -74,6 +74,7 @@ def open_read_only(path: str | os.PathLike[str]) -> CopiedStore:
     b'1'
     """
     source = folder_of(path)
+    refuse_if_shut_out(source)
     engine = engine_of(source) if source.is_dir() else None
     if engine is None:
         raise StoreError(f"{source} holds no store. Nothing was touched. Check the path.")
@@ -144,9 +145,9 @@ def _copied_whole(source: Path, copy: Path) -> bool:
     """Make one attempt. Returns False if the owner changed the set of files in the meantime."""
     manifest_before = _manifest(source)
     (copy / "CURRENT").write_text(manifest_before[0].name + "\n", newline="\n")
-    names = [entry.name for entry in source.iterdir()]
+    names = [entry.name for entry in source.iterdir() if not (is_log(entry.name) and is_foreign(entry))]
     for name in sorted(names, key=lambda name: (name != SYNCED, name)):  # the mark first, so that it is never ahead
-        if name.endswith((".sst", ".ldb")):
+        if is_table(name):
             _link(source / name, copy / name)
         elif is_log(name) or name.startswith("MANIFEST-") or name in ("IDENTITY", "rocksdict-config.json", SYNCED):
             copy_file(source / name, copy / name)

@@ -13,7 +13,7 @@ import durable
 from durable.os_compat import changed_ns
 from durable.runtime.sharing.host_choice import HostCard
 from durable.workflows.registry import REGISTRY, SCHEDULE_WORKFLOW
-from durable.world import BEGAN_MS, command_line, machine_name, process_id
+from durable.world import BEGAN_MS, machine_name, process_id, program_name
 
 
 def own_card(card_id: str = "", host: bool | None = None, has_keyring: bool = False) -> HostCard:
@@ -24,7 +24,7 @@ def own_card(card_id: str = "", host: bool | None = None, has_keyring: bool = Fa
         id=card_id,
         pid=process_id(),
         machine=machine_name(),
-        program=command_line(),
+        program=program_name(),
         began_ms=BEGAN_MS,
         may_host=host is not False,
         told=host is True,

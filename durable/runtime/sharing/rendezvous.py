@@ -19,7 +19,7 @@ from durable.os_compat import WINDOWS
 from durable.storage import open_store
 from durable.storage.diskstore import DiskStore, EngineLeft
 from durable.storage.engines import DEFAULT_SCHEME
-from durable.storage.folder import moved_notice
+from durable.storage.folder import moved_notice, refuse_if_shut_out
 from durable.storage.folder_lock import is_held, locked
 from durable.storage.host_file import (
     PROTOCOL,
@@ -47,6 +47,7 @@ class FolderRendezvous:
 
     def __init__(self, url_or_path: str | bytes | os.PathLike[str], entropy: Entropy) -> None:
         self.folder = named_folder(url_or_path).resolve()
+        refuse_if_shut_out(self.folder)
         self.failure: StoreError | None = None
         self._store_name = url_or_path
         self._entropy = entropy

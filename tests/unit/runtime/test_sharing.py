@@ -622,11 +622,14 @@ def test_local_handshake_requires_the_key(own: bytes, others: bytes, frame: byte
         (f"{Path('/bin/python')} /bin/durable send order-7 card 4929", "python /bin/durable"),
         ("python -X dev -m durable terminate order-7 --reason 4929", "python -X dev -m durable"),
         ("python -uc pay(4929)", "python"),
+        ("python -Wonce -mcheckout 4929", "python -Wonce -mcheckout"),
+        ("python - 4929", "python -"),
     ],
 )
 def test_host_file_omits_the_programs_arguments(command: str, shown: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "orig_argv", command.split())
-    durable.open(tmp_path).start().close()
+    with durable.open(tmp_path) as runtime:
+        assert runtime.host.program == shown
     assert read_host_file(tmp_path).program == shown
 
 

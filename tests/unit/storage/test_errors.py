@@ -7,16 +7,19 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 from support import skip_marks
 from support.child_processes import child, output_of
-from support.store_engines import LEVELDB, LOG_ENGINES, NO_LEVELDB, open_engine
+from support.store_engines import LEVELDB, LOG_ENGINES, NO_LEVELDB, copy_open, open_engine
 
+import durable
 from durable.errors import StoreCorrupted, StoreError, StoreLocked
 from durable.ports import Store
 from durable.storage import InMemoryStore, RocksDBStore, open_read_only, open_store
+from durable.storage.diskstore import DiskStore
 
 HOLDER = """
     import sys
@@ -42,12 +45,13 @@ def kept(store: Store) -> list[int]:
 
 @skip_marks.linux
 def test_second_process_on_a_folder_is_told_who_holds_it(engine: str, tmp_path: Path) -> None:
-    with child(HOLDER, f"{engine}:{tmp_path}") as holder:
+    with child(HOLDER, f"{engine}:{tmp_path}", "--password=secret") as holder:
         assert holder.line() == "open"
         with pytest.raises(StoreLocked) as refused:
             open_engine(engine, tmp_path)
         assert f"pid {holder.pid} " in str(refused.value)
-        assert f"({sys.executable} -c" in str(refused.value)
+        assert f"({Path(sys.executable).name})" in str(refused.value)
+        assert "secret" not in str(refused.value)
         assert "nothing is lost" in str(refused.value)
         holder.kill()
     store = open_engine(engine, tmp_path)  # a dead process holds nothing
@@ -103,13 +107,20 @@ READ_ONLY = """
 """
 
 
-@pytest.mark.skipif(os.name != "posix" or os.geteuid() != 0, reason="only root can become a user who may not write")
+needs_root = pytest.mark.skipif(os.name != "posix" or os.geteuid() != 0, reason="only root can become another user")
+
+
+def let_others_reach(tmp_path: Path) -> None:
+    for parent in (tmp_path, tmp_path.parent, tmp_path.parent.parent):
+        parent.chmod(parent.stat().st_mode | 0o055)
+
+
+@needs_root
 @pytest.mark.parametrize("modes", [(0o555, 0o444), (0o777, 0o444)], ids=["the folder", "the files in it"])
 def test_a_folder_that_cannot_be_written_says_so(engine: str, modes: tuple[int, int], tmp_path: Path) -> None:
     folder = tmp_path / "store"
     open_engine(engine, folder).close()
-    for parent in (tmp_path, tmp_path.parent, tmp_path.parent.parent):
-        parent.chmod(parent.stat().st_mode | 0o055)
+    let_others_reach(tmp_path)
     for entry in folder.iterdir():
         entry.chmod(modes[1])
     folder.chmod(modes[0])
@@ -117,6 +128,64 @@ def test_a_folder_that_cannot_be_written_says_so(engine: str, modes: tuple[int, 
     assert said.count("cannot be written by this user. Nothing that was acknowledged is lost.") == 2
     assert str(folder) in said
     assert not (tmp_path / "new").exists()
+
+
+@skip_marks.posix
+@pytest.mark.parametrize(
+    ("umask", "prepared", "name", "mode"),
+    [
+        (0o022, 0o755, "new", 0o700),
+        (0o002, 0o755, "new", 0o770),
+        (0o022, 0o755, ".", 0o750),
+        (0o022, 0o777, ".", 0o777),
+        pytest.param(0o022, 0o2775, "new", 0o750, marks=skip_marks.linux),
+    ],
+)
+def test_new_folder_is_private_and_a_used_one_keeps_its_mode(
+    umask: int, prepared: int, name: str, mode: int, tmp_path: Path
+) -> None:
+    tmp_path.chmod(prepared)
+    folder = tmp_path / name
+    earlier_umask = os.umask(umask)
+    try:
+        open_store(folder).close()
+    finally:
+        os.umask(earlier_umask)
+    assert folder.stat().st_mode & 0o777 == mode
+    folder.chmod(0o755)
+    open_store(folder).close()
+    assert folder.stat().st_mode & 0o777 == 0o755
+
+
+SHUT_OUT = """
+    import os, sys
+    import durable, durable.cli, durable.storage
+    folder = sys.argv[1]
+    sys.stderr = sys.stdout
+    calls = [
+        lambda: durable.open(folder).start().close(),
+        lambda: durable.connect(folder).start().close(),
+        lambda: durable.storage.open_store(folder),
+        lambda: durable.storage.open_read_only(folder).close(),
+        lambda: durable.cli.main(["list", "--store", folder]),
+        lambda: durable.cli.main(["who", "--store", folder]),
+    ]
+    for user in (0, 65534):  # root goes first, to import what the other user may not read
+        os.setuid(user)
+        for call in calls:
+            try:
+                call()
+            except durable.StoreError as error:
+                print(error)
+"""
+
+
+@needs_root
+@pytest.mark.slow
+def test_user_who_is_shut_out_is_told_of_the_permission(tmp_path: Path) -> None:
+    let_others_reach(tmp_path)
+    with durable.open(tmp_path / "store"):
+        assert output_of(SHUT_OUT, str(tmp_path / "store")).count("this user has no permission to enter") == 6
 
 
 def test_a_file_in_the_way_is_an_error_of_the_store(engine: str, tmp_path: Path) -> None:
@@ -226,13 +295,48 @@ def damage(path: Path, at: int) -> None:
     path.write_bytes(content)
 
 
-def test_truncated_log_loses_only_its_last_record(engine: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("bytes_lost", [20, 10**9], ids=["cut short", "emptied"])
+def test_log_that_lost_synced_rows_is_refused_and_the_advice_works(engine: str, bytes_lost: int, tmp_path: Path) -> None:
     log = folder_with_a_log(engine, tmp_path)
-    os.truncate(log, log.stat().st_size - 20)  # the last append was under way when the power went
+    os.truncate(log, max(0, log.stat().st_size - bytes_lost))
+    for opening in (lambda: open_engine(engine, tmp_path), lambda: open_read_only(tmp_path)) * 2:
+        with pytest.raises(StoreCorrupted, match=r"acknowledged rows are missing.* on an empty folder.* delete .* SYNCED"):
+            opening()
+    (tmp_path / "SYNCED").unlink()
+    with closing(open_engine(engine, tmp_path)) as store:
+        assert kept(store) == list(range(999 if bytes_lost == 20 else 0))
+
+
+def test_store_of_which_only_the_mark_is_left_does_not_begin_afresh(engine: str, tmp_path: Path) -> None:
+    folder_with_a_log(engine, tmp_path).unlink()
+    (tmp_path / "CURRENT").unlink()
+    with pytest.raises(StoreCorrupted, match="CURRENT"):
+        open_engine(engine, tmp_path)
+
+
+REMOVALS: dict[str, Callable[[Path], object]] = {
+    "log deleted": Path.unlink,
+    "log rotated": lambda log: (log.rename(f"{log}.1"), log.touch()),
+    "folder emptied": lambda log: [file.unlink() for file in log.parent.iterdir()],
+    "folder deleted": lambda log: shutil.rmtree(log.parent),
+}
+
+
+@skip_marks.posix
+@pytest.mark.parametrize(("removal", "is_new_log"), [*((removal, False) for removal in REMOVALS), ("log deleted", True)])
+def test_nothing_is_acknowledged_into_a_deleted_file(engine: str, removal: str, is_new_log: bool, tmp_path: Path) -> None:
+    store = open_engine(engine, tmp_path / "store")
+    assert isinstance(store, DiskStore)
+    store.write([(b"1", b"v")])
+    store.sync()
+    if is_new_log:
+        store.compact()  # the engine begins a log that no sync has seen
+    REMOVALS[removal](max(tmp_path.glob("store/*.log")))
+    store.write([(b"2", b"v")])
     for _ in range(2):
-        store = open_engine(engine, tmp_path)
-        assert kept(store) == list(range(999))
-        store.close()
+        with pytest.raises(StoreError, match="deleted"):
+            store.sync()
+    store.close()
 
 
 @pytest.mark.parametrize("where", [0.5, 0.999], ids=["in the middle", "in the last record"])
@@ -287,7 +391,8 @@ def test_a_missing_file_is_damage_and_not_a_fresh_start(engine: str, missing: st
 
 
 def test_a_program_may_keep_a_log_of_its_own_in_the_folder(engine: str, tmp_path: Path) -> None:
-    (tmp_path / "app.log").write_text("started")
+    for name in ("app.log", "2027-01-04.log", "sea.sst", "MANIFEST.in", "LOGO.png"):
+        (tmp_path / name).write_text("started")
     for number in range(2):
         store = open_engine(engine, tmp_path)
         store.write([(b"%d" % number, b"v")])
@@ -296,6 +401,52 @@ def test_a_program_may_keep_a_log_of_its_own_in_the_folder(engine: str, tmp_path
         assert len(list(reader.scan(b""))) == number + 1
         reader.close()
         store.close()
+
+
+TEXT = b"12:00:00 INFO order shipped\n" * 30
+USERS_FILES = [
+    *((name, TEXT) for name in ("20270104.log", "090104.log", "000001.log", "000900.log", "2027.log", "1.log", "000900.sst")),
+    *((name, content) for name in ("20270104.log", "20270104.sst") for content in (b"", "shipped".encode("utf-16"))),
+]
+
+
+@pytest.mark.parametrize(("name", "content"), USERS_FILES, ids=lambda value: value if isinstance(value, str) else len(value))
+def test_users_file_is_refused_by_name_and_the_store_opens_whole_without_it(
+    engine: str, name: str, content: bytes, tmp_path: Path
+) -> None:
+    store = open_engine(engine, tmp_path / "live")
+    (tmp_path / "live" / name).write_bytes(content)
+    for number in range(3):
+        store.sync()  # a sync with nothing to do looks for a newer log
+        store.write([(b"%d" % number, b"v")])
+        store.sync()
+    folder = tmp_path / "killed"
+    copy_open(tmp_path / "live", folder)
+    store.close()
+    with closing(open_read_only(folder)) as reader:
+        assert len(list(reader.scan(b""))) == 3
+    with pytest.raises(StoreError, match=f"has not written {name},"):
+        open_engine(engine, folder)
+    assert (folder / name).read_bytes() == content
+    (folder / name).unlink()
+    with closing(open_engine(engine, folder)) as store:
+        assert kept(store) == [0, 1, 2]
+
+
+@pytest.mark.parametrize("name", ["LOG", "LOG.old", "HOST", "IDENTITY", "MANIFEST-1", "000001.log", "20270104.sst"])
+def test_new_store_replaces_no_file(engine: str, name: str, tmp_path: Path) -> None:
+    (tmp_path / name).write_bytes(TEXT)
+    with pytest.raises(StoreError, match=f"has not written {name},"):
+        open_engine(engine, tmp_path)
+    assert [(file.name, file.read_bytes()) for file in tmp_path.iterdir()] == [(name, TEXT)]
+
+
+def test_mark_that_an_earlier_release_set_on_a_users_file_is_ignored(engine: str, tmp_path: Path) -> None:
+    log = folder_with_a_log(engine, tmp_path)
+    mark = tmp_path / "SYNCED"
+    mark.write_text(mark.read_text().replace(log.name, "20270104.log"))
+    with closing(open_engine(engine, tmp_path)) as store:
+        assert len(kept(store)) == 1_000
 
 
 # The other engine
@@ -372,6 +523,16 @@ def fill_the_table(store: Store) -> None:
     """More than LevelDB's table in memory holds: it begins another log."""
     store.write([(b"%06d" % number, os.urandom(1_000)) for number in range(5_000)])
     store.write([(b"behind", b"v")])
+
+
+@pytest.mark.skipif(LEVELDB is None, reason=NO_LEVELDB)
+def test_users_log_does_not_hide_a_new_log_from_the_sync_of_the_folder(tmp_path: Path, synced: list[Path]) -> None:
+    with closing(open_engine("leveldb", tmp_path)) as store:
+        (tmp_path / "20270104.log").write_bytes(TEXT)
+        store.sync()
+        fill_the_table(store)
+        store.sync()
+        assert synced.count(tmp_path) == 2
 
 
 @pytest.mark.skipif(LEVELDB is None, reason=NO_LEVELDB)

@@ -18,7 +18,7 @@ from durable.os_compat import MACOS
 from durable.storage import open_read_only
 from durable.storage.diskstore import MARK_BYTES, DiskStore
 from durable.storage.folder_lock import SYNCED
-from durable.storage.torn_writes import _masked, crc32c, logs_of, read_mark, records
+from durable.storage.torn_writes import BLOCK_BYTES, _masked, crc32c, logs_of, read_mark, records
 
 pytestmark = pytest.mark.slow
 
@@ -149,10 +149,20 @@ def test_only_the_last_records_before_the_mark_are_checked(engine: str, tmp_path
     assert 0 < checked < 10 * 50_000
 
 
-def test_log_that_lost_synced_rows_opens_and_logs_the_loss(engine: str, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    image = Image(engine, tmp_path, synced=12, rows=12)
-    assert image.opened(image.after(image.content[:-20])) == 11
-    assert "the newest acknowledged rows are missing" in caplog.text
+@skip_marks.posix
+def test_log_that_was_emptied_while_it_was_open_is_refused(engine: str, tmp_path: Path) -> None:
+    """The engine goes on writing at its old position, so the file gets its size back, and begins with zeros."""
+    store = open_engine(engine, tmp_path / "live")
+    (log,) = logs_of(tmp_path / "live")
+    store.write([(b"000000", bytes(BLOCK_BYTES - 33))])  # this fills the first block, so that no record is cut in two
+    store.sync()
+    os.truncate(log, 0)
+    store.write([(b"000001", b"v")])
+    store.sync()
+    copy_open(tmp_path / "live", tmp_path / "image")
+    store.close()
+    with pytest.raises(StoreCorrupted):
+        open_engine(engine, tmp_path / "image")
 
 
 @pytest.mark.parametrize(
