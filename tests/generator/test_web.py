@@ -17,7 +17,7 @@ import pytest
 from bookmaker import REPOSITORY
 from bookstitch.browser import downloads
 from bookstitch.problems import BookError
-from support.ports import free_port
+from support.ports import refusing_address
 
 FILES = {"package/dist/embed.js": b"widgets", "package/dist/big.map": b"no", "package/LICENSE": b"free"}
 
@@ -154,7 +154,7 @@ def test_an_unreachable_registry_is_named_with_a_remedy(tmp_path: Path, monkeypa
     for name in [name for name in os.environ if name.lower().startswith("npm_") or name.lower().endswith("_proxy")]:
         monkeypatch.delenv(name)
     monkeypatch.setenv("npm_config_userconfig", str(tmp_path / "npmrc"))
-    monkeypatch.setenv("npm_config_registry", f"http://127.0.0.1:{free_port()}")
+    monkeypatch.setenv("npm_config_registry", f"http://{refusing_address()}")
     monkeypatch.setenv("npm_config_fetch_retries", "0")
     with pytest.raises(BookError) as refusal:
         downloads.download_archives(tmp_path, tmp_path, {"node_modules/mathjax": {"version": "3.2.2"}}, ["mathjax"])

@@ -19,6 +19,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
+from support.ports import refusing_port
 
 from durable.cluster import ClusterConfig, ClusterNode, LocalCluster, MemberStatus, NodeAddress, NodeView, ask_node
 from durable.cluster.membership.member import Claim, NodeId
@@ -274,7 +275,7 @@ def room_for_connections() -> Iterator[None]:
 async def made_up_datagrams(to: NodeAddress, count: int) -> None:
     """Noise; true packets under a wrong key, of a wrong cluster, under no key; true ones with a byte changed, cut or grown."""
     chance = random.Random(count)
-    dead = Claim(NodeId("node-2"), NodeAddress("127.0.0.1", 1), 2**52, 9, DEAD, NodeId("node-3"))
+    dead = Claim(NodeId("node-2"), NodeAddress("127.0.0.1", refusing_port()), 2**52, 9, DEAD, NodeId("node-3"))
     packet = encode(Packet("durable", NodeId("node-3"), 2**52, Ping(1, NodeId("node-1")), (dead,)))
     foreign = [Sealed(Secrets((key,), name), SystemEntropy()) for key, name in ((OTHER_SECRET, "durable"), (SECRET, "other"))]
     true = Sealed(Secrets((SECRET,), "durable"), SystemEntropy())

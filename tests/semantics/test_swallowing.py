@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 from support.memory_nodes import asynchronous, open_node, reached, until
+from support.ports import refusing_port
 
 from durable import Context, Status, WorkflowCancelled, workflow
 
@@ -116,11 +117,13 @@ async def test_an_execution_that_swallows_its_divergence_stops_alone() -> None:
 
 @asynchronous
 async def test_workflow_that_keeps_swallowing_refusals_is_suspended_and_logged_once(caplog: pytest.LogCaptureFixture) -> None:
+    port = refusing_port()
+
     @workflow("swallow-refused")
     async def connects(ctx: Context) -> None:
         while True:
             try:
-                await asyncio.open_connection("127.0.0.1", 1)
+                await asyncio.open_connection("127.0.0.1", port)
             except Exception:
                 continue
 

@@ -1,4 +1,4 @@
-"""Ports for servers whose address must be known before they start. Any other server should bind port 0.
+"""Ports for servers whose address must be known before they start, and one at which nobody answers. Other servers bind port 0.
 
 A port that the system chose and a test released may be taken by any outgoing connection. These ports lie below the range from
 which the system chooses, and each process takes them from blocks of its own.
@@ -21,6 +21,24 @@ def free_port() -> int:
         if _is_free(port):
             return port
     raise OSError("every block of ports is claimed")
+
+
+@cache
+def refusing_port() -> int:
+    """Return a port that refuses connections, and answers no datagram. This process holds it, so no stranger is ever dialled."""
+    port = free_port()
+    udp = socket.socket(type=socket.SOCK_DGRAM)
+    udp.bind((HOST, port))
+    with socket.create_server((HOST, 0)) as server:  # at a port that is merely bound, macOS lets a caller wait
+        tcp = socket.create_connection(server.getsockname(), source_address=(HOST, port))
+        other_end, _ = server.accept()
+    for held in (udp, tcp, other_end):
+        atexit.register(held.close)
+    return port
+
+
+def refusing_address() -> str:
+    return f"{HOST}:{refusing_port()}"
 
 
 @cache

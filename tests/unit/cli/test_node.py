@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import IO
 
 import pytest
-from support.ports import free_port
+from support.ports import free_port, refusing_address
 
 from durable.cli import main
 
@@ -70,7 +70,7 @@ def test_two_nodes_join_are_listed_by_members_and_leave(
             shown = json.loads(capsys.readouterr().out)
             assert shown["node_id"] == "a"
             assert [one["node_id"] for one in shown["members"]] == ["a", "b"]
-            assert main(["members", "--seeds", f"127.0.0.1:1,{address}"]) == 0
+            assert main(["members", "--seeds", f"{refusing_address()},{address}"]) == 0
             shown = capsys.readouterr().out
             assert "as a sees it" in shown
             assert shown.count("ALIVE") == 2
@@ -184,8 +184,8 @@ def test_a_folder_is_not_started_under_the_name_of_another_node(monkeypatch: pyt
 
 
 def test_node_waiting_to_join_logs_why_and_can_be_stopped() -> None:
-    with node("--id", "a", "--seeds", "127.0.0.1:1") as process:
-        assert line(process, "waits").endswith("127.0.0.1:1: is one of them up, with the same key and cluster name?")
+    with node("--id", "a", "--seeds", refusing_address()) as process:
+        assert line(process, "waits").endswith(f"{refusing_address()}: is one of them up, with the same key and cluster name?")
         process.send_signal(signal.SIGTERM)
         said, _ = process.communicate(timeout=20)
         assert "a leaves" in said
@@ -195,11 +195,11 @@ def test_node_waiting_to_join_logs_why_and_can_be_stopped() -> None:
 def test_founders_say_which_seed_is_missing(tmp_path: Path) -> None:
     first = f"127.0.0.1:{free_port()}"
     second = f"127.0.0.1:{free_port()}"
-    seeds = ("--seeds", f"{first},{second},127.0.0.1:1")
+    seeds = ("--seeds", f"{first},{second},{refusing_address()}")
     with node("--id", "a", "--bind", first, *seeds, "--data", str(tmp_path / "a.db")) as process:
         assert "has no workflows" in line(process, "--app")
         with node("--id", "b", "--bind", second, *seeds, "--data", str(tmp_path / "b.db"), "--witness"):
-            assert line(process, "accepts nothing until then").endswith("missing: 127.0.0.1:1")
+            assert line(process, "accepts nothing until then").endswith(f"missing: {refusing_address()}")
 
 
 def test_founder_missing_from_its_own_seed_list_logs_the_mistake(tmp_path: Path) -> None:
@@ -248,7 +248,7 @@ def test_short_secret_key_gives_a_one_line_error(
     arguments: list[str], monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("CLUSTER_SECRET_KEY", "short")
-    assert main([*arguments, "--seeds", "127.0.0.1:1"]) == 2
+    assert main([*arguments, "--seeds", refusing_address()]) == 2
     said = capsys.readouterr().err
     assert said.startswith("durable: CLUSTER_SECRET_KEY: a secret of 5 characters is too short")
     assert said.count("\n") == 1
@@ -260,5 +260,5 @@ def test_short_secret_key_gives_a_one_line_error(
 
 
 def test_members_reports_an_unreachable_seed(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["members", "--seed", "127.0.0.1:1"]) == 1
-    assert "cannot connect to 127.0.0.1:1" in capsys.readouterr().err
+    assert main(["members", "--seed", refusing_address()]) == 1
+    assert f"cannot connect to {refusing_address()}" in capsys.readouterr().err

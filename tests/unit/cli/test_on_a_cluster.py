@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from support.memory_nodes import reached
+from support.ports import refusing_address
 from support.socket_nodes import SocketCluster, in_socket_cluster
 
 from durable import Context, Unreachable, connect, workflow
@@ -188,8 +189,8 @@ def test_invalid_seed_variable_exits_2_and_is_named(
     [
         (["submit", "squares"], 1, f"nobody runs the workflows of {Path.cwd() / 'durable-data'}"),
         (["cancel", "order-7"], 1, f"nobody runs the workflows of {Path.cwd() / 'durable-data'}"),
-        (["submit", "squares", "--seeds", "127.0.0.1:1"], 1, "none of 127.0.0.1:1 answers"),
-        (["list", "--seeds", "127.0.0.1:1"], 1, "none of 127.0.0.1:1 answers"),
+        (["submit", "squares", "--seeds", refusing_address()], 1, "none of 127.0.0.1:"),
+        (["list", "--seeds", refusing_address()], 1, "none of 127.0.0.1:"),
         (["node", "--id", "a", "--app", "json"], 2, "with --data"),
         (["node", "--id", "a", "--witness"], 2, "with --data"),
         (["node", "--id", "a", "--app", "no_such_module", "--data", "x"], 2, "cannot be imported"),

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from support.memory_nodes import asynchronous, until
-from support.ports import free_port
+from support.ports import free_port, refusing_port
 from support.rpc_endpoints import LOOPBACK
 from support.socket_nodes import SocketCluster, in_socket_cluster
 
@@ -26,7 +26,7 @@ from durable.journal.entries import Status
 from durable.net.transports.sockets import SocketTransport
 
 THREE = ("node-1", "node-2", "node-3")
-NOBODY = NodeAddress("127.0.0.1", 1)
+NOBODY = NodeAddress("127.0.0.1", refusing_port())
 
 
 @workflow
@@ -145,7 +145,7 @@ async def test_client_requires_valid_arguments_and_a_reachable_seed() -> None:
         ClusterClient(["nowhere"])
     with pytest.raises(ValueError, match="rpc_timeout"):
         ClusterClient(["a:1"], rpc_timeout=0)
-    with pytest.raises(Unreachable, match=r"none of 127\.0\.0\.1:1 answers"):
+    with pytest.raises(Unreachable, match=f"none of {NOBODY} answers"):
         async with ClusterClient([NOBODY]):
             raise AssertionError("nobody is there")
 

@@ -8,6 +8,7 @@ from collections import deque
 from collections.abc import Callable
 
 import pytest
+from support.ports import refusing_port
 
 from durable.errors import NotAllowedHere
 from durable.sim.loop import SimLoop
@@ -106,18 +107,20 @@ def test_endless_work_without_time_passing_is_an_error(told: Told) -> None:
 
 
 def test_a_thread_or_a_socket_is_refused(told: Told) -> None:
+    port = refusing_port()
+
     async def work() -> None:
         loop = asyncio.get_running_loop()
         with pytest.raises(NotAllowedHere, match="real time"):
             await asyncio.to_thread(print)
         with pytest.raises(NotAllowedHere, match="no network"):
-            await asyncio.open_connection("127.0.0.1", 1)
+            await asyncio.open_connection("127.0.0.1", port)
         with pytest.raises(NotAllowedHere, match="no network"):
             await loop.create_datagram_endpoint(asyncio.DatagramProtocol, ("127.0.0.1", 0))
         with pytest.raises(NotAllowedHere):
             await asyncio.create_subprocess_exec("true")
         with socket.socket() as plain, pytest.raises(NotAllowedHere):
-            await loop.sock_connect(plain, ("127.0.0.1", 1))
+            await loop.sock_connect(plain, ("127.0.0.1", port))
         told.seen.append("refused")
 
     told.loop.create_task(work())
