@@ -423,6 +423,7 @@ def test_users_file_is_refused_by_name_and_the_store_opens_whole_without_it(
     folder = tmp_path / "killed"
     copy_open(tmp_path / "live", folder)
     store.close()
+    assert [file.read_bytes() for file in tmp_path.glob(f"live/{name}*")] == [content]
     with closing(open_read_only(folder)) as reader:
         assert len(list(reader.scan(b""))) == 3
     with pytest.raises(StoreError, match=f"has not written {name},"):
