@@ -6,9 +6,11 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable
+import tempfile
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
+from random import Random
 
 import pytest
 from support import skip_marks
@@ -110,24 +112,26 @@ READ_ONLY = """
 needs_root = pytest.mark.skipif(os.name != "posix" or os.geteuid() != 0, reason="only root can become another user")
 
 
-def let_others_reach(tmp_path: Path) -> None:
-    for parent in (tmp_path, tmp_path.parent, tmp_path.parent.parent):
-        parent.chmod(parent.stat().st_mode | 0o055)
+@pytest.fixture
+def public_path() -> Iterator[Path]:
+    """A temporary folder that other users can reach, unlike ``tmp_path``."""
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder).chmod(0o755)
+        yield Path(folder)
 
 
 @needs_root
 @pytest.mark.parametrize("modes", [(0o555, 0o444), (0o777, 0o444)], ids=["the folder", "the files in it"])
-def test_a_folder_that_cannot_be_written_says_so(engine: str, modes: tuple[int, int], tmp_path: Path) -> None:
-    folder = tmp_path / "store"
+def test_a_folder_that_cannot_be_written_says_so(engine: str, modes: tuple[int, int], public_path: Path) -> None:
+    folder = public_path / "store"
     open_engine(engine, folder).close()
-    let_others_reach(tmp_path)
     for entry in folder.iterdir():
         entry.chmod(modes[1])
     folder.chmod(modes[0])
-    said = output_of(READ_ONLY, f"{engine}:{folder}", f"{engine}:{tmp_path / 'new'}")
+    said = output_of(READ_ONLY, f"{engine}:{folder}", f"{engine}:{public_path / 'new'}")
     assert said.count("cannot be written by this user. Nothing that was acknowledged is lost.") == 2
     assert str(folder) in said
-    assert not (tmp_path / "new").exists()
+    assert not (public_path / "new").exists()
 
 
 @skip_marks.posix
@@ -182,10 +186,9 @@ SHUT_OUT = """
 
 @needs_root
 @pytest.mark.slow
-def test_user_who_is_shut_out_is_told_of_the_permission(tmp_path: Path) -> None:
-    let_others_reach(tmp_path)
-    with durable.open(tmp_path / "store"):
-        assert output_of(SHUT_OUT, str(tmp_path / "store")).count("this user has no permission to enter") == 6
+def test_user_who_is_shut_out_is_told_of_the_permission(public_path: Path) -> None:
+    with durable.open(public_path / "store"):
+        assert output_of(SHUT_OUT, str(public_path / "store")).count("this user has no permission to enter") == 6
 
 
 def test_a_file_in_the_way_is_an_error_of_the_store(engine: str, tmp_path: Path) -> None:
@@ -440,6 +443,16 @@ def test_new_store_replaces_no_file(engine: str, name: str, tmp_path: Path) -> N
     with pytest.raises(StoreError, match=f"has not written {name},"):
         open_engine(engine, tmp_path)
     assert [(file.name, file.read_bytes()) for file in tmp_path.iterdir()] == [(name, TEXT)]
+
+
+@pytest.mark.parametrize("left", [b"", b"O", bytes(4096), Random(0).randbytes(40)], ids=["nothing", "a byte", "zeros", "old data"])
+def test_files_that_a_crash_leaves_are_not_taken_for_a_users(engine: str, left: bytes, tmp_path: Path) -> None:
+    folder_with_a_log(engine, tmp_path)
+    (tmp_path / "000020.log").write_bytes(left)
+    (tmp_path / ("000021.sst" if engine == "rocksdb" else "000021.ldb")).write_bytes(left)
+    (tmp_path / "000022.dbtmp").write_text("MANIFEST-000022\n")
+    with closing(open_engine(engine, tmp_path)) as store:
+        assert len(kept(store)) == 1_000
 
 
 def test_mark_that_an_earlier_release_set_on_a_users_file_is_ignored(engine: str, tmp_path: Path) -> None:
