@@ -95,7 +95,8 @@ class SealedStore(SealedReader[Store]):
                 (proof, keyring.seal(proof, b"")),
             ]
             if not is_sealed(store) and check_format(store) is not None:
-                if keyring._is_implicit:
+                first_key, _ = next(store.scan(b""))
+                if keyring._is_implicit and first_key < keys.NODE:  # a store that has only a node's own rows holds no values
                     raise plain_store_error("the store")
                 batch.append((_MIXED, keyring.seal(_MIXED, b"")))
             store.write(batch)

@@ -149,9 +149,10 @@ def test_variable_leaves_a_plain_store_plain_and_adds_no_value_to_it(tmp_path, r
 @asynchronous
 async def test_variable_that_arrives_beside_a_plain_host_leaves_it_the_folder(tmp_path, request):
     async with durable.open(tmp_path) as plain:
+        await plain.submit(pay_by_card, "earlier")
         request.getfixturevalue("both_keys")
         async with durable.connect(tmp_path) as client:
-            assert await client.list() == []
+            assert len(await client.list()) == 1
             with pytest.raises(StoreError, match="is not encrypted"):
                 await client.submit(pay_by_card, CARD)
         with pytest.raises(StoreError, match="is not encrypted"):
