@@ -7,15 +7,20 @@ partition's time never goes back, so later owners would carry on from the wrong 
 silent voter keeps counting. Time can't be taken back, so a node that starts does not stand for election until one wrong clock
 can't mislead it: it has heard a voter whose clock agrees with its own, or two voters, or it is the only voter.
 
-**Limits.** Two wrong clocks can outvote a right one. A clock that was passed to `ClusterNode` is used as it is.
+**Limits.** Two wrong clocks can outvote a right one. With ``replicas=1``, a node needs no other voter to run its partitions, so it
+waits only `ALONE_S` to hear one. A clock that was passed to `ClusterNode` is used as it is.
 """
 
 from __future__ import annotations
 
+import asyncio
+
 from durable.cluster.membership.member import NodeId
 from durable.cluster.replication.node_replicas import Replication
 from durable.ports import Clock
-from durable.world import SKEW_MAX_S, SystemClock, VotedWallClock, monotonic_s
+from durable.world import START_SKEW_MAX_S, SystemClock, VotedWallClock, uptime_s
+
+ALONE_S = 5.0
 
 
 class ClusterClock:
@@ -27,9 +32,15 @@ class ClusterClock:
         self._wall = VotedWallClock()
         self._clock = given_clock or SystemClock(wall=self._wall)
         self._offset_s_by_peer: dict[NodeId, float] = {}
-        """How far each peer's clock was ahead of `monotonic_s` at its last report."""
+        """How far each peer's clock was ahead of `uptime_s` at its last report."""
         core.shared.knows_time = given_clock is not None
         self.count_votes()
+        if given_clock is None and core.shared.tuning.replicas == 1:
+            asyncio.get_running_loop().call_later(ALONE_S, self._trust_own_if_alone)
+
+    def _trust_own_if_alone(self) -> None:
+        if not self._offset_s_by_peer:
+            self._core.shared.knows_time = True
 
     def now_ms(self) -> int:
         return self._clock.now_ms() if self._core.shared.knows_time else self.own_ms()  # `_clock` would keep a wrong time
@@ -43,7 +54,7 @@ class ClusterClock:
 
     def note(self, peer: NodeId, peer_ms: int) -> None:
         """Take note of what a peer's own clock shows now."""
-        self._offset_s_by_peer[peer] = peer_ms / 1000 - monotonic_s()
+        self._offset_s_by_peer[peer] = peer_ms / 1000 - uptime_s()
         self.count_votes()
 
     def count_votes(self) -> None:
@@ -53,9 +64,9 @@ class ClusterClock:
             return
         voters = self._core.voter_set.voters
         self._offset_s_by_peer = {peer: offset_s for peer, offset_s in self._offset_s_by_peer.items() if peer in voters}
-        others_s = [monotonic_s() + offset_s for offset_s in self._offset_s_by_peer.values()]
+        others_s = [uptime_s() + offset_s for offset_s in self._offset_s_by_peer.values()]
         self._wall.note(others_s)
         if not shared.knows_time:
-            is_confirmed = any(abs(other_s - self._wall.own_s()) <= SKEW_MAX_S for other_s in others_s)
+            is_confirmed = any(abs(other_s - self._wall.own_s()) <= START_SKEW_MAX_S for other_s in others_s)
             shared.knows_time = is_confirmed or len(others_s) > 1 or list(voters) == [shared.me]
             shared.doubts_time = bool(others_s) and not shared.knows_time

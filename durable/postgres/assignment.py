@@ -103,9 +103,6 @@ class Assignment:
                 return
             self._engine.scheduler.hold()  # until the executions have what was sent to them while they had no owner
             try:
-                # If the server's clock is behind, this machine's and the partitions' last times outvote it.
-                recorded_ms = max(map(self._engine.storage.clock_ms, won))
-                self._engine.clock.at_least(min(recorded_ms, int(self._session.wall.own_s() * 1000)))
                 for partition in won:
                     self._timers_until_ms[partition] = 0
                     self._engine.adopt(partition, owned[partition])

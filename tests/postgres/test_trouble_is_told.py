@@ -171,41 +171,26 @@ def check_nothing_is_early(runtime):
     assert runtime.handle("finished").status() is Status.COMPLETED
 
 
-def begin_trials(runtime):
-    runtime.submit(trial, 0, "finished").result(60)
-    runtime.submit(trial, 14 * DAY_S, "two weeks")
-    check_nothing_is_early(runtime)
-
-
 @pytest.mark.parametrize("wrong", ["own", "server"])
 @pytest.mark.parametrize("days", [40, -40])
 def test_clock_that_jumps_and_is_put_right_fires_no_timer_and_purges_nothing(db, errors_s, wrong, days):
     with durable.open(f"{db.url}&lease=2", NodeConfig(keep=30 * DAY_S)) as runtime:
-        begin_trials(runtime)
-        for errors_s[wrong] in (days * DAY_S, 0):
+        runtime.submit(trial, 0, "finished").result(60)
+        runtime.submit(trial, 14 * DAY_S, "two weeks")
+        for errors_s[wrong] in (0, days * DAY_S, 0):
             check_nothing_is_early(runtime)
             assert runtime.purge(30 * DAY_S) == []
 
 
-@pytest.mark.parametrize(("wrong", "days"), [("own", 40), ("server", -40)])
-def test_worker_starts_by_the_earlier_clock_and_its_correction_does_no_harm(db, errors_s, wrong, days):
-    with durable.open(db.url) as runtime:
-        begin_trials(runtime)
-    errors_s[wrong] = days * DAY_S
-    with durable.open(f"{db.url}&lease=2", NodeConfig(keep=30 * DAY_S)) as runtime:
-        check_nothing_is_early(runtime)
-        errors_s[wrong] = 0
-        check_nothing_is_early(runtime)
-        assert runtime.purge(30 * DAY_S) == []
-
-
-def test_worker_whose_clock_is_far_behind_does_not_start(db, errors_s):
-    errors_s["own"] = -3600
-    with pytest.raises(durable.StoreError, match=r"is 3\d+ s behind that of"), durable.open(db.url):
+@pytest.mark.parametrize(("skew_s", "words"), [(3600, "s ahead of"), (-3600, "s behind")])
+def test_worker_does_not_start_if_the_two_clocks_are_far_apart(db, errors_s, skew_s, words):
+    errors_s["own"] = skew_s
+    with pytest.raises(durable.StoreError, match=words), durable.open(db.url):
         pass
+    assert not db.sql("select from durable.partitions where epoch > 0")
 
 
-@pytest.mark.parametrize(("skew_s", "words"), [(7200, "7200 s ahead of"), (-30, "30 s behind"), (0, None)])
+@pytest.mark.parametrize(("skew_s", "words"), [(30, "s ahead of"), (-30, "s behind"), (0, None)])
 def test_a_wrong_clock_is_named_once(db, errors_s, caplog, skew_s, words):
     errors_s["own"] = skew_s
     with durable.open(db.url) as runtime:

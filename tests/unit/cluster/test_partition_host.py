@@ -223,6 +223,26 @@ def test_a_new_node_without_keys_ends_when_it_meets_an_encrypted_one(role: str) 
     asyncio.run(run())
 
 
+def test_with_one_replica_a_node_that_returns_alone_runs_its_partitions(monkeypatch) -> None:
+    monkeypatch.setattr("durable.cluster.clock.ALONE_S", 0.2)
+    storages = {name: NodeStorage.make(InMemoryStore.open()) for name in "ab"}
+
+    async def run() -> None:
+        nodes = [node_of(name, storage, replicas=1) for name, storage in storages.items()]
+        seeds = [await node.start() for node in nodes]
+        await asyncio.gather(*(node.join(seeds=seeds) for node in nodes))
+        await until(lambda: all(node._host.engine.ownerships for node in nodes))
+        await asyncio.gather(*(node.close() for node in nodes))
+        alone = node_of("a", storages["a"], replicas=1)
+        try:
+            await alone.start()
+            await until(lambda: alone._host.engine.ownerships)
+        finally:
+            await alone.close()
+
+    asyncio.run(run())
+
+
 def test_nodes_that_advertise_names_found_a_cluster() -> None:
     async def body(nodes: list[ClusterNode]) -> None:
         assert {member.address.host for member in nodes[0].members()} == {"localhost"}
