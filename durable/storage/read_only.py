@@ -86,6 +86,8 @@ def open_read_only(path: str | os.PathLike[str]) -> CopiedStore:
         shutil.rmtree(copy, ignore_errors=True)
         if isinstance(error, OSError):
             raise typed_error(error, source, "copying its files to read them") from error
+        if isinstance(error, StoreError):  # the user has never heard of the copy
+            error.args = (str(error).replace(str(copy), str(source)),)
         raise
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 from random import Random
 from struct import Struct
@@ -13,7 +14,7 @@ import pytest
 from support import skip_marks
 from support.store_engines import LEVELDB, LOG_ENGINES, NO_LEVELDB, copy_open, open_engine
 
-from durable.errors import StoreCorrupted
+from durable.errors import StoreCorrupted, StoreError
 from durable.os_compat import MACOS
 from durable.storage import open_read_only
 from durable.storage.diskstore import MARK_BYTES, DiskStore
@@ -150,19 +151,24 @@ def test_only_the_last_records_before_the_mark_are_checked(engine: str, tmp_path
 
 
 @skip_marks.posix
-def test_log_that_was_emptied_while_it_was_open_is_refused(engine: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize(("before", "after"), [(BLOCK_BYTES - 33, 1), (1, 1), (50_000, 90_000)])
+def test_log_that_was_emptied_while_it_was_open_is_refused(engine: str, tmp_path: Path, before: int, after: int) -> None:
     """The engine goes on writing at its old position, so the file gets its size back, and begins with zeros."""
     store = open_engine(engine, tmp_path / "live")
     (log,) = logs_of(tmp_path / "live")
-    store.write([(b"000000", bytes(BLOCK_BYTES - 33))])  # this fills the first block, so that no record is cut in two
+    store.write([(b"000000", bytes(before))])
     store.sync()
     os.truncate(log, 0)
-    store.write([(b"000001", b"v")])
-    store.sync()
+    store.write([(b"000001", bytes(after))])
+    with pytest.raises(StoreError, match="emptied"):
+        store.sync()
     copy_open(tmp_path / "live", tmp_path / "image")
     store.close()
     with pytest.raises(StoreCorrupted):
         open_engine(engine, tmp_path / "image")
+    if engine == "rocksdb":  # it writes a table when it closes
+        with closing(open_engine(engine, tmp_path / "live")) as closed_in_time:
+            assert closed_in_time.get(b"000000") == bytes(before)
 
 
 @pytest.mark.parametrize(
