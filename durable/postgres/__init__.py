@@ -11,8 +11,8 @@ A worker is the engine of `durable.runtime` with the database as its log. Worker
 1. `schema` and `columns`: the tables, and how the engine's keys and values become columns; `encryption` hides the values.
 2. `log`: one fenced transaction for all appends that arrive together.
 3. `row_cache`: the rows that a worker keeps in memory for its current work.
-4. `startup_checks`, `worker_session` and `assignment`: which workers may start, which are alive, and which partitions each of them
-   runs.
+4. `startup_checks`, `copies`, `worker_session` and `assignment`: which workers may start, which are alive, and which partitions
+   each of them runs.
 5. `request_queue`, `id_reservations`, `submit_checks`, `snapshot_reads`, `followed_rows` and `sql_desk`: how any process reaches an
    execution. `searches` and `label_rows` find and count executions, and `purging` deletes them. `surveys` lists the limits
    and the workers.

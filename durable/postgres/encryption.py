@@ -18,6 +18,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from durable.errors import StoreError
+from durable.postgres.copies import IS_COPIED
 from durable.storage.environment_keys import KEYS, plain_store_error
 from durable.storage.format import MARK, PROOF_KEY
 
@@ -111,7 +112,7 @@ class Cipher:
             if self.is_unproven:
                 raise StoreError(f"{what} has workers without keys, and they could not read what is encrypted. Stop them first.")
             return False
-        run("delete from durable.workers")  # one that only seems dead must register again, and so check its keys
+        run(f"delete from durable.workers where not {IS_COPIED}")  # one that only seems dead has to check its keys again
         if self.is_unproven or self._has_newer_key():
             run(_ADD_PROOF, self.keyring.seal(PROOF_KEY, b""))
         self.fit(run(PROOFS).fetchone()[0], what)

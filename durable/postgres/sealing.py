@@ -131,7 +131,7 @@ def _seal_rows(run: Run, cipher: Cipher) -> int:
     for group, batch in enumerate(batches(_stored(run, cipher)), start=1):
         run(APPEND, _SESSION, group, "{}", *columns.encode(batch, cipher))
         count += sum(map(bool, batch.values()))
-    run("delete from durable.workers")
+    run("delete from durable.workers where session = %s", _SESSION)
     return count
 
 
