@@ -34,6 +34,7 @@ class Reading(NodeStorage):
     """The result of `columns.LOAD`, read like any other store."""
 
     def __init__(self, loaded: Iterable[tuple[str, str]], cipher: Cipher) -> None:
+        self._is_encrypted = cipher.is_on
         writes, self._queued = columns.decode(loaded, cipher)
         super().__init__(store := InMemoryStore())
         store.write(writes)
@@ -94,7 +95,7 @@ class Reading(NodeStorage):
         workflow_id = submit.workflow_id
         options = submit.options or Options()
         if (row := self.status(workflow_id)) is not None:
-            check_same(submit, self.start(workflow_id, row))
+            check_same(submit, self.start(workflow_id, row), hides_values=self._is_encrypted)
             if row.status.finished and options.message is not None and not options.again and options.key is None:
                 raise already_finished_error(workflow_id)
             return not options.needs_key

@@ -76,7 +76,7 @@ def accept(engine: NodeState, post: PostOffice, request: Submit, options: Option
             return  # it is a repetition
     existing_start = creation.start_of(engine, workflow_id)
     if existing_start is not None:
-        submits.check_same(request, existing_start)
+        submits.check_same(request, existing_start, hides_values=engine.storage.keyring is not None)
     elif not options.again and purging.is_purged(engine, workflow_id):
         raise submits.recently_purged_error(workflow_id)
     request = submits.resolve(engine, request)

@@ -46,6 +46,8 @@ def test_no_value_is_stored_in_plain_text(deploy):
     handle = store.client.submit(order, SECRET, "order-7")
     assert handle.result(PATIENCE_S) == SECRET
     assert [item.value for item in handle.stream()] == [SECRET]
+    with pytest.raises(durable.WorkflowAlreadyExists, match=r"another input\. Nothing"):
+        store.client.submit(order, "another", "order-7")
     assert b"order-7" in stored(store)
     assert SECRET.encode() not in stored(store)
 

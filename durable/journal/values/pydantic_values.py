@@ -110,8 +110,9 @@ def _may_write_less(schema: dict[str, Any]) -> bool:
 def to_json_form(value: Any, dump_options: dict[str, bool], *, sorts_inner_sets: bool = True) -> Any:
     """Return pydantic's JSON of a value, in one of the `DUMP_OPTIONS_TO_TRY`, for msgspec to write."""
     adapter, _ = _adapter_and_options(type(value))
-    json_dump = adapter.dump_python(value, mode="json", **dump_options)
-    python_dump = adapter.dump_python(value, **dump_options)  # it still has the sets and the zones
+    # pydantic's warning about a field of another type quotes its value. Reading the JSON back finds such a field anyway.
+    json_dump = adapter.dump_python(value, mode="json", warnings=False, **dump_options)
+    python_dump = adapter.dump_python(value, warnings=False, **dump_options)  # it still has the sets and the zones
     return _sort_sets_and_add_zones(json_dump, python_dump, sorts_inner_sets)
 
 
@@ -171,7 +172,7 @@ def needs_aliases(model: Any) -> bool:
     """Whether a model comes back changed, or not at all, if its fields are read as pydantic 2.10 reads them."""
     adapter, _ = _adapter_and_options(type(model))
     try:
-        return bool(adapter.validate_json(adapter.dump_json(model, round_trip=True)) != model)
+        return bool(adapter.validate_json(adapter.dump_json(model, round_trip=True, warnings=False)) != model)
     except ValueError:
         return True
 

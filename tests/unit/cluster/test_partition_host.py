@@ -11,6 +11,7 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
+from support.memory_nodes import until
 
 import durable
 from durable import Context, NodeConfig

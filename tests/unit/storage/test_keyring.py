@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import base64
-from contextlib import closing
+from contextlib import closing, nullcontext
 from pathlib import Path
 
 import pytest
@@ -192,6 +192,20 @@ async def test_a_node_of_a_cluster_is_sealed_and_so_is_what_is_recovered_from_it
     assert recover([tmp_path / "node"], tmp_path / "new", OLD).executions == 1
     assert not files_hold(tmp_path / "node")
     assert not files_hold(tmp_path / "new")
+
+
+@pytest.mark.parametrize("ring", [None, OLD], ids=["plain", "encrypted"])
+@asynchronous
+async def test_client_with_keys_sends_values_only_to_an_encrypted_cluster(ring, both_keys):
+    node = ClusterNode(ClusterConfig.lan("a", bind_address="127.0.0.1:0"), NodeStorage.make(InMemoryStore.open(), ring))
+    try:
+        await node.bootstrap()
+        async with durable.connect(str(await node.start())) as client:
+            with nullcontext() if ring else pytest.raises(StoreError, match="the cluster is not encrypted"):
+                await client.submit(pay_by_card, CARD)
+            assert len(await client.list()) == (1 if ring else 0)
+    finally:
+        await node.close()
 
 
 @asynchronous
