@@ -1,8 +1,7 @@
-"""The keys in ``DURABLE_KEYS``, which every entrance to a store reads unless the program passes a keyring.
+"""The keys in ``DURABLE_KEYS``, which apply wherever the library opens a store, unless the program passes a keyring.
 
-A process with keys never causes a value to be stored in plain text. But a shell may hold the variable for the sake of another
-store, and encryption cannot be undone. So these keys encrypt only a new store. A plain store can be read with them, and refuses
-new values.
+Keys mean that no value may be stored in plain text. But a shell may hold the variable for the sake of another store, and
+encryption cannot be undone. So these keys encrypt only a new store. A plain store can be read with them, and refuses new values.
 
 This module does not import ``cryptography`` unless the variable is set.
 """

@@ -47,6 +47,7 @@ from durable.journal.codec import encode_value
 from durable.net.transports.sockets import SocketTransport
 from durable.os_compat import die_with_parent, take_stdin
 from durable.storage import open_store
+from durable.storage.environment_keys import environment_keyring
 from durable.storage.queries import NodeStorage
 from durable.workflows.registry import REGISTRY
 from durable.world import begin_later
@@ -108,7 +109,7 @@ class _Child:
         await asyncio.gather(*self._tasks)
 
     def _make_node(self) -> ClusterNode:
-        storage = NodeStorage.make(open_store(self._setup.store)) if self._setup.store else None
+        storage = NodeStorage.make(open_store(self._setup.store), environment_keyring()) if self._setup.store else None
         return ClusterNode(self._config, storage, transport=self._transport)
 
     def _set_tracing(self, node: ClusterNode, is_on: bool) -> None:

@@ -13,8 +13,9 @@ from durable.errors import WorkflowNotFound
 from durable.journal.journal import Journal, entries
 from durable.notebook.playground.child_process import kill_all
 from durable.storage import STAND_INS, open_read_only
+from durable.storage.environment_keys import environment_keyring
 from durable.storage.memory import InMemoryStore
-from durable.storage.queries import NodeStorage
+from durable.storage.queries import NodeStorage, decrypted
 from durable.world import IN_BROWSER
 
 
@@ -67,7 +68,7 @@ def read_journal(store: str | os.PathLike[str], workflow_id: str) -> Journal:
         workflow_id: the execution's id.
     """
     with closing(STAND_INS.get(os.fspath(store)) or open_read_only(store)) as files:
-        storage = NodeStorage(files)
+        storage = NodeStorage(decrypted(files, environment_keyring()))
         row = storage.status(workflow_id)
         if row is None:
             raise WorkflowNotFound(f"there is no execution with the id {workflow_id!r}")

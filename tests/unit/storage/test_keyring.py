@@ -14,7 +14,7 @@ from support.store_engines import DISK_ENGINES
 import durable
 from durable import Keyring, NodeConfig, NodeRuntime, NodeStorage, StoreCorrupted, StoreError, StoreFull
 from durable.cli import main
-from durable.cluster import ClusterConfig, ClusterNode
+from durable.cluster import ClusterConfig, ClusterNode, LocalCluster
 from durable.cluster.recovery import recover
 from durable.storage import InMemoryStore, encrypted, keyring, open_store
 
@@ -206,6 +206,18 @@ async def test_client_with_keys_sends_values_only_to_an_encrypted_cluster(ring, 
             assert len(await client.list()) == (1 if ring else 0)
     finally:
         await node.close()
+
+
+@pytest.mark.slow
+@asynchronous
+async def test_local_cluster_takes_its_keys_from_the_variable(tmp_path, both_keys):
+    @durable.workflow("sealed-local-echo")
+    async def echo(ctx: durable.Context, card: str) -> str:
+        return card
+
+    async with LocalCluster(1, app=[echo], data=tmp_path) as cluster:
+        assert await (await cluster.submit(echo, CARD)) == CARD
+        assert not files_hold(tmp_path / "node-1")
 
 
 @asynchronous
