@@ -391,7 +391,7 @@ def test_a_server_that_reloads_takes_the_folder_from_a_notebook_with_older_code(
             assert cell("await runtime.handle('1')") == "'old code'"
             assert "ipykernel" in cell("runtime.host")
             edit(shop)
-            until(lambda: "multiprocessing" in cell("runtime.host"), lambda: cell("runtime"))
+            until(lambda: "pid" in (host := cell("runtime.host")) and "ipykernel" not in host, lambda: cell("runtime"))
             post(f"{address}/orders/2")
             assert cell("await runtime.handle('2')") == "'newer code'"
             cell("await runtime.submit('process_order', 'third', 'third')")
