@@ -153,7 +153,7 @@ def test_only_the_last_records_before_the_mark_are_checked(engine: str, tmp_path
 @skip_marks.posix
 @pytest.mark.parametrize(("before", "after"), [(BLOCK_BYTES - 33, 1), (1, 1), (50_000, 90_000)])
 def test_log_that_was_emptied_while_it_was_open_is_refused(engine: str, tmp_path: Path, before: int, after: int) -> None:
-    """The engine goes on writing at its old position, so the file gets its size back, and begins with zeros."""
+    """The engine keeps writing at its old offset, so the file regains its size and begins with zeros."""
     store = open_engine(engine, tmp_path / "live")
     (log,) = logs_of(tmp_path / "live")
     store.write([(b"000000", bytes(before))])
