@@ -335,18 +335,25 @@ def test_a_changed_value_stops_only_its_own_execution(db: Schema, change: str) -
             finish(orders, "changed")
 
 
-def test_the_result_of_a_transaction_is_sealed_and_found_again(db: Schema, monkeypatch: pytest.MonkeyPatch) -> None:
-    runs = []
-    seen = []
+def booking_workflow(name, runs, **options):
+    """Return a workflow whose one transaction returns the secret, and adds an item to ``runs``."""
 
-    @durable.transaction("sealed-transaction")
+    @durable.transaction(f"{name}-book", **options)
     def book(connection: psycopg.Connection) -> str:
         runs.append(1)
         return SECRET
 
-    @durable.workflow("sealed-booking")
+    @durable.workflow(name)
     async def booking(ctx: durable.Context) -> str:
         return await ctx.call(book)
+
+    return booking
+
+
+def test_the_result_of_a_transaction_is_sealed_and_found_again(db: Schema, monkeypatch: pytest.MonkeyPatch) -> None:
+    runs = []
+    seen = []
+    booking = booking_workflow("sealed-booking", runs)
 
     def twice(self, body, run=_Attempt.run_blocking):  # as after a death between the commit and the journal
         run(self, body)
@@ -363,15 +370,7 @@ def test_the_result_of_a_transaction_is_sealed_and_found_again(db: Schema, monke
 
 def test_result_in_another_database_is_sealed_and_a_repeat_waits_for_its_key(db, tmp_path, monkeypatch, caplog):
     runs = []
-
-    @durable.transaction("sealed-elsewhere", database=db.url)
-    def book(connection) -> str:
-        runs.append(1)
-        return SECRET
-
-    @durable.workflow("sealed-booking-elsewhere")
-    async def booking(ctx: durable.Context) -> str:
-        return await ctx.call(book)
+    booking = booking_workflow("sealed-booking-elsewhere", runs, database=db.url)
 
     def again_with_wrong_keys(self, body, run=_Attempt.run_blocking):  # as after a failover to a node with other keys
         run(self, body)
