@@ -6,6 +6,7 @@ import base64
 from contextlib import closing, nullcontext
 from pathlib import Path
 
+import pydantic
 import pytest
 from support import archives
 from support.memory_nodes import asynchronous, until
@@ -16,6 +17,7 @@ from durable import Keyring, NodeConfig, NodeRuntime, NodeStorage, StoreCorrupte
 from durable.cli import main
 from durable.cluster import ClusterConfig, ClusterNode, LocalCluster
 from durable.cluster.recovery import recover
+from durable.journal.codec import encode_value
 from durable.storage import InMemoryStore, encrypted, keyring, open_store
 
 CARD = "4q9Zk-7Xw2M-p5Rv8"
@@ -117,6 +119,16 @@ def test_a_derived_key_seals_a_bounded_number_of_values(monkeypatch: pytest.Monk
     assert len(set(values)) == 6
     assert len({value[:14] for value in values}) == 3
     assert {OLD.unseal(b"row", value) for value in values} == {b"same"}
+
+
+def test_field_of_another_type_is_not_quoted_in_a_warning(recwarn):
+    class Payment(pydantic.BaseModel):
+        cents: int
+
+    with pytest.raises(durable.EncodingError) as refusal:
+        encode_value(Payment.model_construct(cents=CARD))
+    assert CARD not in str(refusal.value)
+    assert [str(warning.message) for warning in recwarn] == []
 
 
 def test_format_of_a_sealed_value_is_stable() -> None:

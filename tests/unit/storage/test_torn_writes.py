@@ -166,6 +166,9 @@ def test_log_that_was_emptied_while_it_was_open_is_refused(engine: str, tmp_path
     store.close()
     with pytest.raises(StoreCorrupted):
         open_engine(engine, tmp_path / "image")
+    with pytest.raises(StoreCorrupted) as refusal:
+        open_read_only(tmp_path / "image")
+    assert str(tmp_path / "image") in str(refusal.value)  # and not the temporary copy
     if engine == "rocksdb":  # it writes a table when it closes
         with closing(open_engine(engine, tmp_path / "live")) as closed_in_time:
             assert closed_in_time.get(b"000000") == bytes(before)
