@@ -104,4 +104,4 @@ class Drains:
 
 
 def _is_working(execution: Execution) -> bool:
-    return bool(execution.running_calls) or execution.has_held_event
+    return bool(execution.running_calls)

@@ -143,8 +143,6 @@ def _next_run_condition(engine: NodeState, execution: Execution) -> bytes | None
         return condition_from_code(execution.machine)
     if cancellation.is_waiting(engine, execution):
         return _ALWAYS
-    if execution.has_held_event:
-        return _condition_if_run_fails(execution.run)
     with suppress(NotRegistered, ReplayError):
         if execution.row_count == 1:  # the journal has only its start
             return None

@@ -8,11 +8,13 @@ from __future__ import annotations
 import copy
 import sys
 from collections.abc import Mapping
-from functools import partial
+from contextlib import suppress
+from functools import cached_property, partial
 from inspect import BoundArguments, Parameter
 from typing import TYPE_CHECKING, Any
 
 from durable.errors import EncodingError, WorkflowError
+from durable.journal.entries import ENCODING
 from durable.workflows.registry import REGISTRY
 
 if TYPE_CHECKING:
@@ -90,6 +92,15 @@ class Compensation:
 
     def _misfit(self, reason: str) -> WorkflowError:
         return WorkflowError(f"{self.function.name} cannot undo {self._step_name}: {reason}. The step has not begun.")
+
+    @cached_property
+    def identity(self) -> tuple[str, bytes]:
+        """Equal for compensations that cannot tell their steps apart. The result does not count, because a failed step has none."""
+        values = {name: value for name, value in self._bound.arguments.items() if name != RESULT or not self.wants_result}
+        bound = BoundArguments(self._bound.signature, values)
+        with suppress(EncodingError):  # the call itself then fails
+            return self.function.name, self.function.encode_arguments(bound.args, bound.kwargs, sys.maxsize, ENCODING)
+        return self.function.name, b""
 
     def take_result(self, result: Any) -> None:
         if self.wants_result:
