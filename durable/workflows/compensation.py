@@ -49,6 +49,8 @@ class Compensation:
     def __init__(self, undo: Any, step_name: str, step_arguments: BoundArguments) -> None:
         self.function, self._bound = bind(undo, (), {})
         self.wants_result = False
+        self.has_result = False
+        """Whether it has asked for its step's result, and got it."""
         self._step_name = step_name
         self._step_parameters = step_arguments.signature.parameters
         step_values = _values_by_name(step_arguments)
@@ -105,6 +107,7 @@ class Compensation:
     def take_result(self, result: Any) -> None:
         if self.wants_result:
             self._bound.arguments[RESULT] = _snapshot(result)
+            self.has_result = result is not None
 
     def as_partial(self) -> partial[Any]:
         """Return the target for ``ctx.call``, which would keep a plain ``timeout=`` for itself."""

@@ -1,0 +1,136 @@
+"""Lets the sagas of releases before 0.13 reach a right end, and stops new runs that use `Saga.on_rollback`.
+
+`Saga.on_rollback` registers a compensation without its step. If it comes after a call that never gets its answer, the call is not
+undone. So a run *stops*, as DIVERGED, until its code is changed to `Saga.call`:
+
+- a new run stops before it makes such a call, or at `Saga.on_rollback` itself;
+- an older run goes on, and stops only when it is about to lose the answer of such a call.
+
+Only the source says whether `Saga.on_rollback` comes after a call. That is a guess, and it errs towards stopping.
+"""
+
+from __future__ import annotations
+
+import dis
+import inspect
+import logging
+import sys
+from collections.abc import Iterable, Iterator
+from types import FrameType, FunctionType
+from typing import TYPE_CHECKING, Any
+
+from durable.errors import ReplayError
+from durable.journal.entries import EntryType
+from durable.workflows.event_loop import Diverged, WorkflowLoop
+
+if TYPE_CHECKING:
+    from durable.workflows.machine import Pending, WorkflowMachine
+    from durable.workflows.saga_scopes import SagaScope
+
+log = logging.getLogger("durable")
+UNDO_ALONE = "(undo alone)"
+"""The patch with which an older run records that it undoes the steps that it abandons."""
+_METHOD = "on_rollback"
+
+
+class OldSagas:
+    """What one run needs for that. Operations are given by their sequence numbers."""
+
+    def __init__(self) -> None:
+        self.kept_open: set[int] = set()
+        """The `SagaScope.index` of each saga that waits for a cancel at the end of its block: see `CANCEL_FOLLOWS`."""
+        self._listing_sagas: dict[int, list[SagaScope]] = {}
+        """For each call or child: the sagas around it in which `Saga.on_rollback` had been called before."""
+        self._exposed_numbers: set[int] = set()
+        """The calls and children after which `Saga.on_rollback` may come."""
+        self._first_setback_at: int | None = None
+        """How many commands there were when a saga first rolled back or lost an answer. `Saga.call` fits the journal up to here."""
+        self._undoes_alone: bool | None = None
+        """See `undoes_alone`; None until the code has abandoned a step."""
+
+    def add_work(self, operation: Pending, sagas: tuple[SagaScope, ...]) -> None:
+        """Note a new call or child, before it is recorded. Its task has entered ``sagas``, and some may have ended."""
+        number = operation.sequence_number
+        for saga in sagas:
+            undoes_own_step = saga.has_failed and operation.name in saga.listed_names
+            if saga.listed_names and not undoes_own_step and sys.exception() is None:
+                self._listing_sagas.setdefault(number, []).append(saga)
+        block_frames = [saga.frame for saga in sagas if saga.frame is not None and not saga.has_failed]
+        if block_frames and any(map(_has_on_rollback_ahead, [*block_frames, *_frames_of_task()])):
+            self._exposed_numbers.add(number)
+            if number >= len(operation.machine.cursor.recorded_commands):
+                stop_if_new(operation.machine)
+
+    def forget(self, number: int) -> None:
+        """Note that a call or child has its own compensation, or is one."""
+        self._listing_sagas.pop(number, None)
+        self._exposed_numbers.discard(number)
+
+    def may_be_undone(self, number: int) -> bool:
+        """Whether a rollback has begun that may run a compensation for this call or child. It must then not begin."""
+        return any(saga.has_failed for saga in self._listing_sagas.get(number, ()))
+
+    def on_setback(self, machine: WorkflowMachine, unanswered: Iterable[Pending]) -> None:
+        """A saga rolls back, or the code abandons a call. Stop the run if that loses an answer which `Saga.on_rollback` needs."""
+        cursor = machine.cursor
+        if self._first_setback_at is None:
+            self._first_setback_at = cursor.commands_made
+        if not self._exposed_numbers or cursor.has_unmade_commands:
+            return
+        for operation in unanswered:
+            if operation.sequence_number not in self._exposed_numbers:
+                continue
+            if self._first_setback_at == cursor.commands_made:
+                machine.divergence = _request_for_edit(machine)
+            elif not machine.is_replaying:  # no edit fits this journal, so a stop would be for ever
+                problem = "has no answer, so its saga undoes it only if on_rollback came before it"
+                log.warning(
+                    "%s (entry %d) of execution %r %s", operation.name, operation.sequence_number, machine.workflow_id, problem
+                )
+
+    def undoes_alone(self, machine: WorkflowMachine) -> bool:
+        """Whether the run undoes the steps that it abandons. An older run does, unless it has already gone on from such a step."""
+        if self._undoes_alone is None:
+            later_commands = machine.cursor.recorded_commands[machine.cursor.commands_made :]
+            has_patch = any(command.entry_type is EntryType.PATCH and command.name == UNDO_ALONE for command in later_commands)
+            self._undoes_alone = machine.start.has_strict_sagas or has_patch or not later_commands
+        return self._undoes_alone
+
+
+def stop_if_new(machine: WorkflowMachine) -> None:
+    """Stop a run that began with release 0.13 or later. Its journal goes further only if an older worker has continued it."""
+    if machine.start.has_strict_sagas and not machine.cursor.has_unmade_commands:
+        machine.divergence = _request_for_edit(machine)
+        raise Diverged
+
+
+def _request_for_edit(machine: WorkflowMachine) -> ReplayError:
+    return ReplayError(
+        f"{machine.workflow.name} uses saga.on_rollback, which has been removed because it could leave a step standing. In place "
+        "of `await ctx.call(charge, order)` and `saga.on_rollback(refund, order)`, write `await saga.call(charge, order, "
+        "undo=refund)`; for a child, `saga.start`. Nothing is lost: the execution goes on with the changed code."
+    )
+
+
+def _frames_of_task() -> Iterator[FrameType]:
+    frame: FrameType | None = sys._getframe(1)
+    while frame is not None and frame.f_code is not WorkflowLoop.drain.__code__:
+        if not frame.f_globals.get("__name__", "").startswith("durable."):
+            yield frame
+        frame = frame.f_back
+
+
+def _has_on_rollback_ahead(frame: FrameType) -> bool:
+    """Whether the frame's current line, or a later one, calls `Saga.on_rollback` or a plain function that does."""
+    names = {name for name in frame.f_code.co_names if name == _METHOD or _is_registering_helper(frame.f_globals.get(name))}
+    if not names:
+        return False
+    positions = [(instruction.argval, instruction.positions) for instruction in dis.get_instructions(frame.f_code)]
+    first_lines = {position.lineno for name, position in positions if position and isinstance(name, str) and name in names}
+    last_lines = [position.end_lineno or 0 for _, position in positions if position and position.lineno in first_lines]
+    return max(last_lines, default=0) >= frame.f_lineno  # the call may be an argument of on_rollback, some lines further down
+
+
+def _is_registering_helper(value: Any) -> bool:
+    """An async helper needs no search: it takes the step itself, and then has a frame of its own."""
+    return type(value) is FunctionType and _METHOD in value.__code__.co_names and not inspect.iscoroutinefunction(value)
