@@ -1,10 +1,10 @@
 """Lets the sagas of releases before 0.13 reach a right end, and stops new runs that use `Saga.on_rollback`.
 
-`Saga.on_rollback` registers a compensation without its step. If it comes after a call that never gets its answer, the call is not
+`Saga.on_rollback` registers a compensation without its step. If it comes after a call that gets no result, the call is not
 undone. So a run *stops*, as DIVERGED, until its code is changed to `Saga.call`:
 
 - a new run stops before it makes such a call, or at `Saga.on_rollback` itself;
-- an older run goes on, and stops only when it is about to lose the answer of such a call.
+- an older run goes on, and stops only when it is about to go on without the result of such a call.
 
 Only the source says whether `Saga.on_rollback` comes after a call. That is a guess, and it errs towards stopping.
 """
@@ -15,7 +15,7 @@ import dis
 import inspect
 import logging
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Set
 from types import FrameType, FunctionType
 from typing import TYPE_CHECKING, Any
 
@@ -24,7 +24,8 @@ from durable.journal.entries import EntryType
 from durable.workflows.event_loop import Diverged, WorkflowLoop
 
 if TYPE_CHECKING:
-    from durable.workflows.machine import Pending, WorkflowMachine
+    from durable.workflows.machine import WorkflowMachine
+    from durable.workflows.operation import Operation
     from durable.workflows.saga_scopes import SagaScope
 
 log = logging.getLogger("durable")
@@ -40,53 +41,47 @@ class OldSagas:
         self.kept_open: set[int] = set()
         """The `SagaScope.index` of each saga that waits for a cancel at the end of its block: see `CANCEL_FOLLOWS`."""
         self._listing_sagas: dict[int, list[SagaScope]] = {}
-        """For each call or child: the sagas around it in which `Saga.on_rollback` had been called before."""
-        self._exposed_numbers: set[int] = set()
-        """The calls and children after which `Saga.on_rollback` may come."""
+        """For each plain call or child: the sagas around it in which `Saga.on_rollback` had been called before."""
+        self._exposed: dict[int, Operation[Any]] = {}
+        """The plain calls and children after which `Saga.on_rollback` may come."""
         self._first_setback_at: int | None = None
-        """How many commands there were when a saga first rolled back or lost an answer. `Saga.call` fits the journal up to here."""
+        """How many commands there were at the first rollback or abandoned call. Up to there, `Saga.call` fits the journal."""
         self._undoes_alone: bool | None = None
         """See `undoes_alone`; None until the code has abandoned a step."""
 
-    def add_work(self, operation: Pending, sagas: tuple[SagaScope, ...]) -> None:
-        """Note a new call or child, before it is recorded. Its task has entered ``sagas``, and some may have ended."""
+    def add_work(self, operation: Operation[Any], sagas: tuple[SagaScope, ...]) -> None:
+        """Note a plain call or child, before it is recorded. Its task has entered ``sagas``, and some may have ended."""
         number = operation.sequence_number
         for saga in sagas:
             undoes_own_step = saga.has_failed and operation.name in saga.listed_names
             if saga.listed_names and not undoes_own_step and sys.exception() is None:
                 self._listing_sagas.setdefault(number, []).append(saga)
         block_frames = [saga.frame for saga in sagas if saga.frame is not None and not saga.has_failed]
-        if block_frames and any(map(_has_on_rollback_ahead, [*block_frames, *_frames_of_task()])):
-            self._exposed_numbers.add(number)
+        if block_frames and _may_reach_on_rollback(block_frames):
+            self._exposed[number] = operation
             if number >= len(operation.machine.cursor.recorded_commands):
                 stop_if_new(operation.machine)
-
-    def forget(self, number: int) -> None:
-        """Note that a call or child has its own compensation, or is one."""
-        self._listing_sagas.pop(number, None)
-        self._exposed_numbers.discard(number)
 
     def may_be_undone(self, number: int) -> bool:
         """Whether a rollback has begun that may run a compensation for this call or child. It must then not begin."""
         return any(saga.has_failed for saga in self._listing_sagas.get(number, ()))
 
-    def on_setback(self, machine: WorkflowMachine, unanswered: Iterable[Pending]) -> None:
-        """A saga rolls back, or the code abandons a call. Stop the run if that loses an answer which `Saga.on_rollback` needs."""
+    def on_setback(self, machine: WorkflowMachine, numbers: Set[int]) -> None:
+        """A saga rolls these operations back, or the code abandons them. Stop the run if one would not be undone."""
         cursor = machine.cursor
         if self._first_setback_at is None:
             self._first_setback_at = cursor.commands_made
-        if not self._exposed_numbers or cursor.has_unmade_commands:
+        if cursor.has_unmade_commands:
             return
-        for operation in unanswered:
-            if operation.sequence_number not in self._exposed_numbers:
+        for number in sorted(self._exposed.keys() & numbers):
+            operation = self._exposed.pop(number)
+            if operation.done() and not operation.cancelled() and operation.exception() is None:
                 continue
-            if self._first_setback_at == cursor.commands_made:
+            if self._first_setback_at == cursor.commands_made and not self.kept_open:
                 machine.divergence = _request_for_edit(machine)
             elif not machine.is_replaying:  # no edit fits this journal, so a stop would be for ever
-                problem = "has no answer, so its saga undoes it only if on_rollback came before it"
-                log.warning(
-                    "%s (entry %d) of execution %r %s", operation.name, operation.sequence_number, machine.workflow_id, problem
-                )
+                problem = "has no result, so its saga undoes it only if on_rollback came before it"
+                log.warning("%s (entry %d) of execution %r %s", operation.name, number, machine.workflow_id, problem)
 
     def undoes_alone(self, machine: WorkflowMachine) -> bool:
         """Whether the run undoes the steps that it abandons. An older run does, unless it has already gone on from such a step."""
@@ -112,23 +107,24 @@ def _request_for_edit(machine: WorkflowMachine) -> ReplayError:
     )
 
 
-def _frames_of_task() -> Iterator[FrameType]:
+def _may_reach_on_rollback(block_frames: list[FrameType]) -> bool:
+    """In the functions with the sagas' blocks, only the lines from here on count. Their helpers may be called again."""
     frame: FrameType | None = sys._getframe(1)
-    while frame is not None and frame.f_code is not WorkflowLoop.drain.__code__:
-        if not frame.f_globals.get("__name__", "").startswith("durable."):
-            yield frame
+    while frame is not None and frame not in block_frames and frame.f_code is not WorkflowLoop.drain.__code__:
+        if _METHOD in frame.f_code.co_names:
+            return True
         frame = frame.f_back
+    return any(_last_line_that_registers(frame) >= frame.f_lineno for frame in block_frames)
 
 
-def _has_on_rollback_ahead(frame: FrameType) -> bool:
-    """Whether the frame's current line, or a later one, calls `Saga.on_rollback` or a plain function that does."""
+def _last_line_that_registers(frame: FrameType) -> int:
+    """Return where the last call of `Saga.on_rollback` ends, or that of a plain function which calls it; 0 if there is none."""
     names = {name for name in frame.f_code.co_names if name == _METHOD or _is_registering_helper(frame.f_globals.get(name))}
     if not names:
-        return False
+        return 0
     positions = [(instruction.argval, instruction.positions) for instruction in dis.get_instructions(frame.f_code)]
     first_lines = {position.lineno for name, position in positions if position and isinstance(name, str) and name in names}
-    last_lines = [position.end_lineno or 0 for _, position in positions if position and position.lineno in first_lines]
-    return max(last_lines, default=0) >= frame.f_lineno  # the call may be an argument of on_rollback, some lines further down
+    return max((position.end_lineno or 0 for _, position in positions if position and position.lineno in first_lines), default=0)
 
 
 def _is_registering_helper(value: Any) -> bool:
