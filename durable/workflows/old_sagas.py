@@ -15,7 +15,7 @@ import dis
 import inspect
 import logging
 import sys
-from collections.abc import Iterator, Set
+from collections.abc import Set
 from types import FrameType, FunctionType
 from typing import TYPE_CHECKING, Any
 
