@@ -209,7 +209,7 @@ async def test_fallback_waits_for_a_compensation_that_hangs_only_if_it_shares_it
     [
         (ConnectionError, {}, 3600, "LookupError", 1),
         (RuntimeError, {}, 3600, "LookupError", 1),
-        (ConnectionError, {}, 90_000, SagaRollbackFailed.__name__, 24),
+        pytest.param(ConnectionError, {}, 90_000, SagaRollbackFailed.__name__, 24, marks=pytest.mark.slow),
         (ConnectionError, {"once": True}, 3600, SagaRollbackFailed.__name__, 0),
         (ConnectionError, {"retry": RetryPolicy(max_attempts=1)}, 3600, SagaRollbackFailed.__name__, 0),
         *((bug, {}, 3600, SagaRollbackFailed.__name__, 0) for bug in (KeyError, ZeroDivisionError, ImportError, EncodingError)),
