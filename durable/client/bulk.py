@@ -9,9 +9,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from msgspec.structs import replace
 
-from durable.errors import DurableError
+from durable.errors import DurableError, SagaRollbackFailed
 from durable.journal.entries import Status, WorkflowMetadata
-from durable.journal.reopening import has_failed_rollback
 
 if TYPE_CHECKING:
     from durable.client.base import Client
@@ -31,7 +30,7 @@ class Matches:
         self.busy_ids: set[str] = set()
         """The open executions that have an operation under way."""
         self.failed_rollback_ids: set[str] = set()
-        """The executions that have failed because a compensation did."""
+        """The executions that have failed with `SagaRollbackFailed` itself, so that a retry only finishes their rollback."""
         self.missing: dict[int, DurableError] = {}
         """As in `Executions`."""
 
@@ -41,7 +40,9 @@ class Matches:
         while True:
             page = await client.latest(AT_ONCE, status=status, before=before, **filters)
             self.by_id |= {execution.workflow_id: replace(execution, input_json="null", error=None) for execution in page}
-            self.failed_rollback_ids |= {execution.workflow_id for execution in page if has_failed_rollback([execution.error])}
+            for execution in page:
+                if execution.error is not None and execution.error.qualname == SagaRollbackFailed.__qualname__:
+                    self.failed_rollback_ids.add(execution.workflow_id)
             self.busy_ids |= page.doing.keys()
             self.missing |= page.missing
             if (before := page.more) is None:
@@ -52,14 +53,17 @@ class Matches:
         known = {(execution.workflow_id, execution.incarnation) for execution in earlier.by_id.values()}
         self.by_id = {each: execution for each, execution in self.by_id.items() if (each, execution.incarnation) in known}
 
-    def depth(self, workflow_id: str) -> int:
-        """Count the generations above an execution that match too."""
+    def ancestor_ids(self, workflow_id: str) -> set[str]:
+        """Return the generations above an execution that match too."""
         ancestor_ids = set[str]()
         parent_id = self.by_id[workflow_id].parent
         while parent_id in self.by_id and parent_id not in ancestor_ids:  # ids that were used again can form a circle
             ancestor_ids.add(parent_id)
             parent_id = self.by_id[parent_id].parent
-        return len(ancestor_ids)
+        return ancestor_ids
+
+    def depth(self, workflow_id: str) -> int:
+        return len(self.ancestor_ids(workflow_id))
 
 
 async def in_batches(ask: Callable[[T], Awaitable[R]], subjects: Sequence[T], size: int = AT_ONCE) -> list[R]:

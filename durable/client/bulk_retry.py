@@ -3,7 +3,7 @@
 A parent may have dealt with its child's failure, by sending an invoice when the card was declined. So a child is retried only
 through its parent, which knows. The exception is a detached child that has *outlived* its parent: the parent's finished journal has
 no answer from it. Even that parent may have stopped waiting and done the work in another way. No journal records that, so the
-operator has to vouch for it, with ``detached=True``.
+operator has to vouch for it, with ``detached=True``. A child's failed rollback is always finished, because that repeats no work.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from durable.client.requests import JournalOf, start_of
 from durable.errors import DurableError, WorkflowError
 from durable.journal.entries import Address, Completion, EntryType, Row, Start, Status, WorkflowMetadata
 from durable.journal.journal import entries
-from durable.journal.reopening import AFTER_FAILED_ROLLBACK, row_of_culprit
+from durable.journal.reopening import row_of_culprit
 from durable.journal.unawaited_operations import detached_child_id
 from durable.workflows.registry import SCHEDULE_ID, SCHEDULE_WORKFLOW
 
@@ -70,8 +70,20 @@ class BulkRetry:
         retried = Retried()
         retried.missing = self._matches.missing
         retried.refused = self._refusals | await in_waves(self._retry, ids, self._rank)
+        if not self._from_start:
+            left_ids = (each for each, was_tried in zip(oldest_first, verdicts, strict=True) if not was_tried)
+            child_ids = [each for each in left_ids if self._has_stranded_rollback(each, retried.refused)]
+            for child_id in child_ids:
+                retried.refused.pop(child_id, None)
+            retried.refused |= await in_waves(self._retry, child_ids, self._rank)
+            ids += child_ids
         retried.extend(workflow_id for workflow_id in ids if workflow_id not in retried.refused)
         return retried
+
+    def _has_stranded_rollback(self, child_id: str, refusals: dict[str, DurableError]) -> bool:
+        """Whether a child's rollback has failed, and no retry of an ancestor reaches it."""
+        line_ids = {child_id, *self._matches.ancestor_ids(child_id)}
+        return child_id in self._matches.failed_rollback_ids and not refusals.keys().isdisjoint(line_ids)
 
     async def _retry(self, workflow_id: str) -> None:
         if self._is_ended_schedule(workflow_id):
@@ -101,8 +113,7 @@ class BulkRetry:
         try:
             return await self._check_child(workflow_id, parent_id)
         except DurableError as refusal:
-            has_failed_rollback = workflow_id in self._matches.failed_rollback_ids  # then no retry can help
-            self._refusals[workflow_id] = WorkflowError(AFTER_FAILED_ROLLBACK) if has_failed_rollback else refusal
+            self._refusals[workflow_id] = refusal
             return False
 
     async def _check_child(self, child_id: str, parent_id: str) -> bool:

@@ -6,7 +6,8 @@ Every journal has these invariants:
 2. Rows are appended, and never changed or removed while the run lasts. A retry may rewrite a run that has ended, and the
    start is rewritten if a higher version continues the run, or if the classes in its input are settled.
 3. Commands are numbered 0, 1, 2, … in the order of their rows.
-4. A completion comes after the command that it answers, and a command has at most one.
+4. A completion comes after the command that it answers, and a command has at most one. Only a compensation that a retry has
+   reopened gets a second: see `Start.reopened_compensations`.
 5. An instant operation (state, patch, checkpoint, first) has no completion: its row says everything.
 
 `entries` builds what people look at. Replay does not use it: replay reads the rows themselves (`durable.journal.replay`).
@@ -81,14 +82,18 @@ def entries(rows: Sequence[Row], attempts: Sequence[Attempt] = ()) -> Journal:
     answers: dict[int, tuple[int, Completion]] = {}
     cancel_entries: list[tuple[int, JournalEntry]] = []
     completion_order = 0
+    reopened_numbers = set[int]()
     for row in rows:
         if type(row) is Start:
             journal.started_at = row.timestamp
+            reopened_numbers = set(row.reopened_compensations)
         elif type(row) is Command:
             commands.append(row)
         elif type(row) is Completion:
             if row.sequence_number == CANCEL:
                 cancel_entries.append((len(commands), cancel_entry(row, len(commands), completion_order)))
+            elif row.sequence_number in reopened_numbers and row.error is not None:
+                reopened_numbers.remove(row.sequence_number)  # the retry has recorded this failure as an attempt
             else:
                 answers[row.sequence_number] = (completion_order, row)
             completion_order += 1

@@ -416,7 +416,10 @@ class PostOffice:
         child_id = envelope.receiver
         start = creation.start_of(engine, child_id)
         if start is None or start.parent != envelope.sender:
-            child_gone_error = WorkflowError(f"child {child_id!r} was purged or never started. Retry its parent from the start.")
+            child_gone_error = WorkflowError(
+                f"child {child_id!r} was purged or never started. Retry its parent from the start, which takes force=True if a "
+                "saga's step still stands."
+            )
             return Unwritten(failures.record(child_gone_error))
         request_key = keys.parent_retries(child_id) + keys.number(envelope.number)
         if engine.has_accepted(child_id, request_key):

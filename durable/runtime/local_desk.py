@@ -23,7 +23,7 @@ from durable.client.following import Position, Recorded, StreamPage
 from durable.client.limits import LimitReport
 from durable.client.listing import Found, Mark, Totals
 from durable.client.past_runs import PastRuns
-from durable.client.requests import A, ClaimCall, Listing, Purge, ReportCall, Request, RunsOfSchedule, Search, Submit
+from durable.client.requests import A, ClaimCall, Listing, Origin, Purge, ReportCall, Request, RunsOfSchedule, Search, Submit
 from durable.client.versions import VersionInUse, summed
 from durable.client.workers import WorkerReport
 from durable.errors import (
@@ -71,6 +71,7 @@ from durable.runtime.time_slices import Slices
 from durable.runtime.transitions import Trigger
 from durable.workflows.call_messages import CallOrder, WaitingCall
 from durable.workflows.registry import REGISTRY
+from durable.workflows.rollbacks import RunHistory
 
 T = TypeVar("T")
 ROWS_UNDER_WAY_MAX = 2_000
@@ -145,7 +146,7 @@ class LocalDesk:
 
         return await self._read_confirmed(workflow_id, read)
 
-    async def fork(self, new_id: str, at: int, rows: list[Row], request_id: str) -> None:
+    async def fork(self, new_id: str, at: int, rows: list[Row], request_id: str, origin: Origin | None = None) -> None:
         engine = self._engine
         partition = self._check_ownership(new_id)
         request_key = keys.request(new_id, request_id.encode())
@@ -157,6 +158,13 @@ class LocalDesk:
                 if is_id_taken:
                     raise WorkflowAlreadyExists(f"the id {new_id!r} is taken; nothing was forked")
                 raise not_found(new_id)
+            if origin is not None:
+                history = RunHistory(
+                    origin.workflow_id, [*rows, *origin.later_rows], origin.status, origin.error, engine.config.value_bytes_max
+                )
+                if objection := history.objection(at):
+                    await self._confirm_reads(partition)
+                    raise WorkflowError(f"{origin.workflow_id!r} cannot be forked at {at}, and nothing was changed. {objection}")
             creation.fork(engine, new_id, at, rows, request_key)
         await self._wait_until_recorded(partition, new_id)
 

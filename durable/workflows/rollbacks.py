@@ -1,43 +1,132 @@
-"""What a journal's sagas have undone, so that a retry or a fork does not contradict it. Only a replay tells a compensation from
-another call."""
+"""What the sagas of a finished run have done and undone, so that a retry or a fork does not contradict it.
+
+Only a replay tells a saga's step or compensation from another call. If no code here fits the journal, `RunHistory` reads the rows
+instead, and objects wherever they suggest a saga's work.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from durable.errors import NotRegistered, ReplayError, WorkflowError
-from durable.journal.codec import VALUE_BYTES_MAX
-from durable.journal.entries import CANCEL, Command, Completion, EntryType, Row, Start
+from durable.errors import NotRegistered, ReplayError
+from durable.journal import reopening
+from durable.journal.codec import SUMMARIES
+from durable.journal.entries import Command, Completion, EntryType, Failure, Row, Start, Status
 from durable.workflows.machine import WorkflowMachine
 from durable.workflows.replayer import replay_registered
 
+FORCE = "If you have checked that this does no harm, add force=True, or --force to `durable retry`."
+_WORK = EntryType.CALL, EntryType.CHILD
+"""The operations that can be a saga's steps."""
 
-def replayed(workflow_id: str, rows: Sequence[Row], value_bytes_max: int = VALUE_BYTES_MAX) -> WorkflowMachine | None:
-    """Return the closed machine, or None if no code here fits the journal."""
+
+def try_replay(workflow_id: str, rows: Sequence[Row], value_bytes_max: int) -> WorkflowMachine | None:
+    """Return a machine, which the caller must close, or None if no code here fits the journal."""
     assert isinstance(rows[0], Start)
     try:
-        machine = replay_registered(rows[0], rows, workflow_id, 0, value_bytes_max)
+        return replay_registered(rows[0], rows, workflow_id, 0, value_bytes_max)
     except (NotRegistered, ReplayError):
         return None
-    machine.close()
-    return machine
 
 
-def check_fork(workflow_id: str, rows: Sequence[Row], at: int) -> None:
-    """Raise `WorkflowError` if a fork would count on a step that was undone, or repeat one that still stands."""
-    machine = replayed(workflow_id, rows)
-    if machine is None:
-        answers = ((index, row) for index, row in enumerate(rows) if type(row) is Completion)
-        first_setback = next((index for index, row in answers if row.error or row.sequence_number == CANCEL), len(rows))
-        if any(type(row) is Command and row.entry_type is EntryType.CALL for row in rows[first_setback:]):
-            raise WorkflowError(
-                f"{workflow_id!r} made calls after a failure or a cancel, and only its code can tell whether they undid a step. "
-                "Nothing was forked. Fork it from a process that has the code."
+class RunHistory:
+    """A run that has ended with ``status`` and ``error``. Operations are given by their sequence numbers."""
+
+    def __init__(self, workflow_id: str, rows: Sequence[Row], status: Status, error: Failure | None, value_bytes_max: int) -> None:
+        self._workflow_id = workflow_id
+        self._rows = rows
+        self._status = status
+        self._error = error
+        self._commands = [row for row in rows if type(row) is Command]
+        self._standing_steps: list[int] = []
+        """The steps that may have taken effect, and have no compensation in the journal."""
+        self._undone_by: dict[int, int] = {}
+        """The compensation of each step that has one in the journal."""
+        self.failed_compensations: set[int] = set()
+        """The compensations whose last answer is a failure."""
+        self.has_unfinished_rollback = False
+        """Whether a compensation has failed, or the run was terminated in the middle of a rollback."""
+        machine = try_replay(workflow_id, rows, value_bytes_max)
+        self._fits_code = machine is not None
+        if machine is not None:
+            self._read_sagas(machine)
+            machine.close()
+
+    def _read_sagas(self, machine: WorkflowMachine) -> None:
+        sagas = machine.sagas
+        recorded_count = len(self._commands)  # the code may have gone on from the end of its journal
+        self._undone_by = {step: undo for step, undo in sagas.undone_by.items() if undo < recorded_count}
+        for number, step in sagas.steps.items():
+            if number < recorded_count and number not in self._undone_by and step.may_have_taken_effect:
+                self._standing_steps.append(number)
+        self.failed_compensations = sagas.unfinished_compensations - machine.pending_operations.keys()
+        self.has_unfinished_rollback = bool(sagas.unfinished_compensations or machine.rollbacks_under_way)
+
+    def objection(self, at: int) -> str:
+        """Say why the run must not be done again from command ``at`` on, and what to do instead. Return "" if it may."""
+        answers = {row.sequence_number: row for row in self._rows[: self._row_of(at)] if type(row) is Completion}
+        if self.has_unfinished_rollback:
+            advice = "" if self._status is Status.COMPLETED else " A plain retry finishes it."
+            return f"Its rollback is not finished, so a step still stands.{advice} {FORCE}"
+        if child_id := self._child_with_failed_rollback(answers):
+            return (
+                f"A compensation of its child {child_id!r} has failed. Unless that is repaired already, retry the child by its id. "
+                f"The parent does not learn of that repair. {FORCE}"
             )
-    elif machine.sagas.unfinished_compensations:
-        raise WorkflowError(f"a compensation of {workflow_id!r} has not succeeded. Nothing was forked. Retry it first.")
-    elif undone_numbers := [step for step, compensation in machine.sagas.undone_by.items() if step < at <= compensation]:
-        raise WorkflowError(
-            f"a saga of {workflow_id!r} has undone entry {min(undone_numbers)}, and a fork at {at} would go on as if that step "
-            f"stood. Nothing was forked. Fork it at {min(undone_numbers)} or earlier."
-        )
+        if not self._fits_code and self._may_contradict_sagas(at):
+            return (
+                "No code here fits its journal. Only a running process with that code can tell which steps of a saga still stand, "
+                f"or finish a rollback. {FORCE}"
+            )
+        if repeated_steps := [step for step in self._standing_steps if step not in answers]:
+            return f"The step {self._describe(repeated_steps[0])} was not undone, and would be taken a second time. {FORCE}"
+        succeeded_numbers = {number for number, answer in answers.items() if answer.error is None}
+        for step, undo in sorted(self._undone_by.items()):
+            if (step in answers or undo < at) and undo not in succeeded_numbers:
+                advice = "" if self.objection(step) else f" Fork it at {step} instead."
+                return (
+                    f"The step {self._describe(step)} was undone, and the fork would count on it or undo it again.{advice} {FORCE}"
+                )
+        return ""
+
+    def advice(self, at: int | None) -> str:
+        """Say what is left after a refused retry. ``at`` is the command that has failed, if there is one."""
+        restart_objection = self.objection(0)
+        advice = f"A retry from the start is refused too. {restart_objection}" if restart_objection else "Retry it from the start."
+        if at is not None and not self.objection(at):
+            advice = f"If that work was harmless, such as an alert, fork it at the step that failed, entry {at}. {advice}"
+        return advice
+
+    def _row_of(self, sequence_number: int) -> int:
+        command_rows = [row_number for row_number, row in enumerate(self._rows) if type(row) is Command]
+        return command_rows[sequence_number] if sequence_number < len(command_rows) else len(self._rows)
+
+    def _describe(self, sequence_number: int) -> str:
+        return f"{self._commands[sequence_number].name} (entry {sequence_number})"
+
+    def _child_with_failed_rollback(self, inherited_answers: dict[int, Completion]) -> str:
+        start = self._rows[0]
+        assert isinstance(start, Start)
+        for row in self._rows:
+            if (
+                type(row) is Completion
+                and row.sequence_number not in inherited_answers
+                and reopening.has_failed_rollback([row.error])
+            ):
+                command = self._commands[row.sequence_number]
+                if command.entry_type is EntryType.CHILD:
+                    return start.child_id(row.sequence_number, SUMMARIES.decode(command.input_json)[0], len(self._commands))
+        return ""
+
+    def _may_contradict_sagas(self, at: int) -> bool:
+        """Guess from the rows. This misses a saga that had succeeded before the run failed or was cancelled."""
+        rows = self._rows
+        work_rows = [row_number for row_number, row in enumerate(rows) if type(row) is Command and row.entry_type in _WORK]
+        cut_row = self._row_of(at)
+        rollback_row = reopening.row_of_rollback(self._workflow_id, rows, self._error)
+        if reopening.has_failed_rollback([self._error]) or reopening.has_unfinished_call(rows, rollback_row):
+            return True
+        if not work_rows or work_rows[-1] < cut_row:  # nothing is done again
+            return False
+        was_terminated = self._status is Status.CANCELLED and self._error is not None
+        return was_terminated or self._status is Status.COMPLETED or (work_rows[0] < cut_row and rollback_row <= work_rows[-1])

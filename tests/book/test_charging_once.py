@@ -366,17 +366,15 @@ def test_the_manuals_repairs_in_a_row_leave_each_invoice_paid_once_or_refunded_o
             lost_parcel.result(60)
         bank.world["bank_is_up"] = True
 
-        code, outcome = command("retry", "--status", "failed")
-        assert (code, outcome["retried"], len(outcome["refused"])) == (1, [], 5)
-        code, outcome = command("retry", "--status", "failed", "--detached")
-        assert (len(outcome["retried"]), list(outcome["refused"])) == (4, ["order-7"])
-        assert "by hand" in outcome["refused"]["order-7"]
-        settle(runtime, [2, 3])
-
         _, failures = command("latest", "--status", "failed", "--text", "SagaRollbackFailed")
         assert [one["workflow_id"] for one in failures] == ["order-7"]
-        [recipe] = re.findall(r"```python\n +(.*)\n +```", page("when-it-breaks"))
-        exec(recipe, {"asyncio": asyncio, "refund": program.payments.refund})
+        code, outcome = command("retry", "--status", "failed")
+        assert (code, outcome["retried"], len(outcome["refused"])) == (1, ["order-7"], 4)
+        with pytest.raises(durable.WorkflowCancelled):
+            lost_parcel.result(60)
+        code, outcome = command("retry", "--status", "failed", "--detached")
+        assert (code, len(outcome["retried"])) == (0, 4)
+        settle(runtime, [2, 3])
         order(runtime, 8)
 
     store.back_up()

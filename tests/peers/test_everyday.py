@@ -526,7 +526,7 @@ def test_changed_code_stops_an_execution_unless_it_is_patched(store, start, name
     handle = start(old)
     until(lambda: len(handle.journal()) == 2)
     workflow = durable.workflow(f"peers-{name}")(new)
-    handle = handle.fork(1, f"{name}-replayed")  # a fork replays the first step, as a restart would
+    handle = handle.fork(1, f"{name}-replayed", force=True)  # a fork replays the first step, as a restart would
     if is_patched:
         fresh = store.client.submit(workflow)
         for each in handle, fresh:

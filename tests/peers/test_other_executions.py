@@ -208,7 +208,7 @@ def test_a_fork_a_pause_and_a_retry_of_the_waiter_get_the_result():
         first = await runtime.submit(strict, "other")
         paused = await runtime.submit(strict, "other")
         await asyncio.sleep(1)
-        fork = await first.fork(1)
+        fork = await first.fork(1, force=True)
         await paused.pause()
         await other.send("go", "fail")
         await asyncio.sleep(1)

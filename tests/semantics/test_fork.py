@@ -69,15 +69,15 @@ async def test_fork_to_an_id_is_idempotent_and_a_different_fork_to_it_is_refused
         await runtime.submit(collect, 2, workflow_id="f0-other")
         while len(await origin.journal()) < 2:
             await asyncio.sleep(0.001)
-        fork = await origin.fork(1, workflow_id="f0-copy")
+        fork = await origin.fork(1, workflow_id="f0-copy", force=True)
         begun = (await fork.metadata()).incarnation
         assert (await origin.fork(1, workflow_id="f0-copy")).workflow_id == "f0-copy"
         assert (await runtime.handle("f0-copy").metadata()).incarnation == begun
         for other, at in ((origin, 0), (runtime.handle("f0-other"), 0)):
             with pytest.raises(WorkflowAlreadyExists):
-                await other.fork(at, workflow_id="f0-copy")
-        first = await origin.fork(1)
-        second = await origin.fork(1)
+                await other.fork(at, workflow_id="f0-copy", force=True)
+        first = await origin.fork(1, force=True)
+        second = await origin.fork(1, force=True)
         assert first.workflow_id != second.workflow_id, "without an id, each is a new one"
         await fork.send("box", "two")
         assert await fork.result(timeout=5) == ["one", "two"]
@@ -119,7 +119,7 @@ async def test_fork_repeats_a_send_that_was_in_flight() -> None:
         box = await runtime.submit(collect, 2, workflow_id="f3-box")
         origin = await runtime.submit(in_flight, workflow_id="f3")
         await gate.entered()
-        fork = await origin.fork(at=1)
+        fork = await origin.fork(at=1, force=True)
         gate.open()
         assert await fork.result(timeout=5) == "sent"
         assert await origin.result(timeout=5) == "sent"
@@ -157,7 +157,7 @@ async def test_cancelling_a_fork_leaves_its_origins_child_alone() -> None:
         origin = await runtime.submit(parent, workflow_id="f4")
         await until(lambda: runtime._engine.storage.status("f4-child"), "the child began")
         await reached(origin, Status.WAITING)
-        fork = await origin.fork(at=2)
+        fork = await origin.fork(at=2, force=True)
         await reached(fork, Status.WAITING)
         await turns()
         await fork.cancel()
@@ -205,11 +205,11 @@ async def test_a_fork_talks_to_its_own_child_and_not_to_its_origins() -> None:
     async with await open_node(park_after=0.0) as runtime:
         origin = await runtime.submit(talks, workflow_id="f9")
         await waits_for(origin, 2)
-        fork = await origin.fork(at=1)
+        fork = await origin.fork(at=1, force=True)
         for handle, word in ((origin, "origin"), (fork, "fork")):
             await handle.send("go", word)
             await waits_for(handle, 5)
-        again = await fork.fork(at=5)
+        again = await fork.fork(at=5, force=True)
         await waits_for(again, 5)
         for handle, word in ((again, "of the third"), (fork, "of the fork"), (origin, "of the origin")):
             await handle.send("go", word)
@@ -227,7 +227,7 @@ async def test_old_fork_without_restarted_children_replays_its_sends_to_the_orig
     async with await open_node(park_after=0.0) as runtime:
         origin = await runtime.submit(talks, workflow_id="f12")
         await waits_for(origin, 2)
-        fork = await origin.fork(at=1, workflow_id="other-f12")
+        fork = await origin.fork(at=1, workflow_id="other-f12", force=True)
         await fork.send("go", "fork")
         await waits_for(fork, 5)
         await until(lambda: not runtime._engine.live, "parking")
@@ -253,7 +253,7 @@ async def test_fork_redirects_in_flight_messages_to_its_own_child() -> None:
     async with await open_node(park_after=0.0) as runtime:
         origin = await runtime.submit(hurries, workflow_id="f10")
         await waits_for(origin, 4)
-        fork = await origin.fork(at=3)
+        fork = await origin.fork(at=3, force=True)
         await waits_for(fork, 4)
         for handle in (origin, fork):
             await handle.send("go")
@@ -273,7 +273,7 @@ async def test_terminating_a_fork_without_its_code_cancels_its_own_child_only() 
     async with await open_node(park_after=0.0) as runtime:
         origin = await runtime.submit(changes, workflow_id="f11")
         await waits_for(origin, 2)
-        fork = await origin.fork(at=1, workflow_id="f11-fork")
+        fork = await origin.fork(at=1, workflow_id="f11-fork", force=True)
         await waits_for(fork, 2)
         while len(listed := await runtime.list()) < 4:  # both children have begun
             await turns()
@@ -314,7 +314,7 @@ async def test_origin_and_fork_have_separate_mailboxes() -> None:
         origin = await runtime.submit(collect, 2, workflow_id="f6")
         await origin.send("box", "a")
         await reached(origin, Status.WAITING)
-        fork = await origin.fork(at=1)
+        fork = await origin.fork(at=1, force=True)
         await fork.send("box", "b")
         assert await fork.result(timeout=5) == ["a", "b"]
         assert await origin.status() is Status.WAITING
@@ -369,7 +369,7 @@ async def test_repeated_fork_is_recognised_after_its_origin_continued_or_was_pur
         await origin.send("go")
         while len(await origin.journal()) < 4:
             await turns()
-        await origin.fork(2, workflow_id="fork-new")
+        await origin.fork(2, workflow_id="fork-new", force=True)
         await origin.send("go")
         while len(await origin.journal()) != 1:
             await turns()
@@ -476,14 +476,14 @@ async def test_a_workflow_that_passes_its_own_id_on_can_be_forked_and_so_can_its
         origin = await runtime.submit(passes_on, way, workflow_id="own-1")
         await waits_for(origin, 2)
         TOLD.clear()
-        fork = await origin.fork(2, workflow_id="own-2")
+        fork = await origin.fork(2, workflow_id="own-2", force=True)
         await fork.send("go")
         first, second, *state = await fork.result(timeout=5)
         assert "own-2" not in first, "this is what the origin was told"
         assert second == "told of own-2"
         assert state == ["1"] * (way == "by_state")
         assert TOLD == ["own-2"], "what ran before the fork does not run again"
-        again = await fork.fork(3, workflow_id="own-3")
+        again = await fork.fork(3, workflow_id="own-3", force=True)
         assert await again.result(timeout=5) == [first, second, *state], "it holds commands of two others, each with its id"
         assert check_replay(passes_on, await runtime.export("own-3")).operations == 3
 
@@ -502,7 +502,7 @@ async def test_a_fork_of_code_that_was_changed_still_diverges() -> None:
         origin = await runtime.submit(changed, workflow_id="changed-1")
         await reached(origin, Status.WAITING)
         about[0] = "coffee"
-        fork = await origin.fork(1, workflow_id="changed-2")
+        fork = await origin.fork(1, workflow_id="changed-2", force=True)
         with pytest.raises(NonDeterminismError, match=r"tea for changed-1[\s\S]*coffee for changed-1"):
             await fork.result(timeout=5)
 
@@ -524,7 +524,7 @@ async def test_a_child_that_a_fork_starts_anew_answers_the_fork() -> None:
     async with await open_node(park_after=0.0) as runtime:
         origin = await runtime.submit(hears, workflow_id="hears-1")
         await waits_for(origin, 2)
-        fork = await origin.fork(2, workflow_id="hears-2")
+        fork = await origin.fork(2, workflow_id="hears-2", force=True)
         await waits_for(fork, 2)
         await fork.send("go")
         assert (await fork.result(timeout=5)).startswith("hears-2.")
@@ -545,7 +545,7 @@ async def test_a_fork_that_passes_its_id_on_continues_as_new() -> None:
     async with await open_node(park_after=0.0) as runtime:
         origin = await runtime.submit(renews, 0, workflow_id="renews-1")
         await waits_for(origin, 2)
-        fork = await origin.fork(1, workflow_id="renews-2")
+        fork = await origin.fork(1, workflow_id="renews-2", force=True)
         for _ in range(2):
             await fork.send("go")
         assert await fork.result(timeout=5) == "told of renews-2"

@@ -95,7 +95,7 @@ async def test_value_is_unchanged_wherever_it_is_passed_and_after_a_restart() ->
         await reached(handle, Status.WAITING)
     async with await open_node(store) as runtime:
         handle = await runtime.submit(trip, CHANGE, workflow_id="trip")
-        fork = await handle.fork(len(await handle.journal()) - 1)
+        fork = await handle.fork(len(await handle.journal()) - 1, force=True)
         for each in handle, fork:
             await each.send("go", CHANGE)
             assert [look(one) for one in await each.result(timeout=30)] == [look(CHANGE)] * 8
@@ -134,7 +134,7 @@ async def test_a_large_argument_is_stored_once_and_still_compared(monkeypatch: p
         await reached(await runtime.submit(many, 10_000, workflow_id="many"), Status.WAITING)
     async with await open_node(store) as runtime:
         handle = await runtime.submit(many, 10_000, workflow_id="many")
-        fork = await handle.fork(3)
+        fork = await handle.fork(3, force=True)
         for each in handle, fork:
             await each.send("go")
             assert await each.result(timeout=30) == [49_995_000.0 * weight for weight in range(10)]

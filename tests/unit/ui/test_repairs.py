@@ -1,4 +1,4 @@
-"""No message or button advises a second charge after a failed refund, and the page can repair detached children."""
+"""The page finishes a failed rollback, advises no second charge, and can repair detached children."""
 
 import asyncio
 from contextlib import asynccontextmanager, suppress
@@ -20,7 +20,7 @@ async def charge() -> None:
     pass
 
 
-@durable.function("repairs-refund")
+@durable.function("repairs-refund", retry=durable.RetryPolicy(max_attempts=1))
 async def refund() -> None:
     await asyncio.sleep(10)
     if not BANK["is_up"]:
@@ -58,6 +58,11 @@ async def order(ctx: Context, way: str) -> None:
 @durable.workflow("repairs-refunds")
 async def refunds(ctx: Context) -> None:
     await ctx.call(refund)
+
+
+@durable.workflow("repairs-waits")
+async def waits(ctx: Context) -> None:
+    await ctx.receive("stock")
 
 
 @durable.workflow("repairs-night")
@@ -98,15 +103,27 @@ async def page_of(folder):
             yield page
 
 
-@pytest.mark.parametrize("way", ["fails", "has a task group", "raises another error"])
-def test_the_refusal_after_a_failed_refund_advises_only_to_undo_the_step_by_hand(story, way):
-    [refusal] = story(order, way, retries=1)
-    assert "Undo that step by hand. Do not start the execution again or fork it" in refusal
+@pytest.mark.parametrize("way", ["fails", "has a task group", "raises another error", "hides the error", "is a grandparent"])
+@asynchronous
+async def test_the_retry_button_finishes_the_rollback_and_then_the_page_offers_a_new_start(story, tmp_path, way):
+    story(order, way)
+    BANK["is_up"] = True
+    async with page_of(tmp_path) as page:
+        assert ("Finish the rollback" in (await page.get("/execution?id=order-7")).text) == (way == "fails")
+        assert (await page.post("/do/retry?id=order-7")).status_code == 303
+    story(order, way, bank_is_up=True)
+    async with page_of(tmp_path) as page:
+        text = (await page.get("/execution?id=order-7")).text
+    assert "A compensation has failed" not in text
+    assert "Last attempt" not in text
+    assert "do/restart" in text
 
 
-def test_a_refund_whose_error_is_hidden_is_named_before_any_other_advice(story):
-    [refusal] = story(order, "hides the error", retries=1)
-    assert "Nothing was changed. The call repairs-refund did not succeed" in refusal
+@asynchronous
+async def test_the_page_offers_no_fork_of_an_open_execution(story, tmp_path):
+    story(waits)
+    async with page_of(tmp_path) as page:
+        assert "do/fork" not in (await page.get("/execution?id=order-7")).text
 
 
 @pytest.mark.parametrize("retries", [0, 1])
@@ -118,7 +135,7 @@ async def test_the_page_offers_no_new_start_and_no_fork(story, tmp_path, way, re
     story(order, way, retries=retries)
     async with page_of(tmp_path) as page:
         text = (await page.get("/execution?id=order-7")).text
-    assert "Undo that step by hand" in text
+    assert "To finish the rollback, retry" in text
     assert "do/restart" not in text
     assert "do/fork" not in text
 

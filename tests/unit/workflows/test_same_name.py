@@ -137,7 +137,7 @@ async def test_a_next_run_a_child_and_a_fork_are_of_the_same_module(modules: tup
     async with await open_node(park_after=0.0) as runtime:
         assert await (await runtime.submit(parent)).result(10) == "billing"
         origin = await runtime.submit(billing.renews, 0, workflow_id="same-origin")
-        fork = await origin.fork(0)
+        fork = await origin.fork(0, force=True)
         await fork.send("go")
         assert await fork.result(10) == "billing"
 
