@@ -159,12 +159,10 @@ class LocalDesk:
                     raise WorkflowAlreadyExists(f"the id {new_id!r} is taken; nothing was forked")
                 raise not_found(new_id)
             if origin is not None:
-                history = RunHistory(
-                    origin.workflow_id, [*rows, *origin.later_rows], origin.status, origin.error, engine.config.value_bytes_max
-                )
-                if objection := history.objection(at):
-                    await self._confirm_reads(partition)
-                    raise WorkflowError(f"{origin.workflow_id!r} cannot be forked at {at}, and nothing was changed. {objection}")
+                all_rows = [*rows, *origin.later_rows]
+                history = RunHistory(origin.workflow_id, all_rows, origin.status, origin.error, engine.config.value_bytes_max)
+                async with self._confirming_refusals(partition):
+                    history.check(at, f"forked at {at}")
             creation.fork(engine, new_id, at, rows, request_key)
         await self._wait_until_recorded(partition, new_id)
 

@@ -8,14 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from durable.errors import NotRegistered, ReplayError
+from durable.errors import NotRegistered, ReplayError, WorkflowError
 from durable.journal import reopening
 from durable.journal.codec import SUMMARIES
 from durable.journal.entries import Command, Completion, EntryType, Failure, Row, Start, Status
 from durable.workflows.machine import WorkflowMachine
 from durable.workflows.replayer import replay_registered
 
-FORCE = "If you have checked that this does no harm, add force=True, or --force to `durable retry`."
 _WORK = EntryType.CALL, EntryType.CHILD
 """The operations that can be a saga's steps."""
 
@@ -62,38 +61,46 @@ class RunHistory:
         self.failed_compensations = sagas.unfinished_compensations - machine.pending_operations.keys()
         self.has_unfinished_rollback = bool(sagas.unfinished_compensations or machine.rollbacks_under_way)
 
-    def objection(self, at: int) -> str:
+    def check(self, at: int, repair: str) -> None:
+        """Raise `WorkflowError` if the run must not be done again from command ``at`` on. ``repair`` is such as "forked at 2"."""
+        if objection := self._objection(at):
+            raise WorkflowError(
+                f"{self._workflow_id!r} cannot be {repair}, and nothing was changed. {objection} If you have checked that it does "
+                "no harm, add force=True, or --force to `durable retry ID`."
+            )
+
+    def _objection(self, at: int) -> str:
         """Say why the run must not be done again from command ``at`` on, and what to do instead. Return "" if it may."""
         answers = {row.sequence_number: row for row in self._rows[: self._row_of(at)] if type(row) is Completion}
         if self.has_unfinished_rollback:
             advice = "" if self._status is Status.COMPLETED else " A plain retry finishes it."
-            return f"Its rollback is not finished, so a step still stands.{advice} {FORCE}"
+            return f"Its rollback is not finished, so a step still stands.{advice}"
         if child_id := self._child_with_failed_rollback(answers):
             return (
                 f"A compensation of its child {child_id!r} has failed. Unless that is repaired already, retry the child by its id. "
-                f"The parent does not learn of that repair. {FORCE}"
+                "The parent does not learn of that repair."
             )
         if not self._fits_code and self._may_contradict_sagas(at):
             return (
                 "No code here fits its journal. Only a running process with that code can tell which steps of a saga still stand, "
-                f"or finish a rollback. {FORCE}"
+                "or finish a rollback."
             )
         if repeated_steps := [step for step in self._standing_steps if step not in answers]:
-            return f"The step {self._describe(repeated_steps[0])} was not undone, and would be taken a second time. {FORCE}"
+            return f"The step {self._describe(repeated_steps[0])} was not undone, and would be taken a second time."
         succeeded_numbers = {number for number, answer in answers.items() if answer.error is None}
         for step, undo in sorted(self._undone_by.items()):
             if (step in answers or undo < at) and undo not in succeeded_numbers:
-                advice = "" if self.objection(step) else f" Fork it at {step} instead."
-                return (
-                    f"The step {self._describe(step)} was undone, and the fork would count on it or undo it again.{advice} {FORCE}"
-                )
+                advice = "" if self._objection(step) else f" Fork it at {step} instead."
+                return f"The step {self._describe(step)} was undone, and the fork would count on it or undo it again.{advice}"
         return ""
 
     def advice(self, at: int | None) -> str:
         """Say what is left after a refused retry. ``at`` is the command that has failed, if there is one."""
-        restart_objection = self.objection(0)
-        advice = f"A retry from the start is refused too. {restart_objection}" if restart_objection else "Retry it from the start."
-        if at is not None and not self.objection(at):
+        objection = self._objection(0)
+        advice = (
+            f"A retry from the start is refused too, unless it is forced. {objection}" if objection else "Retry it from the start."
+        )
+        if at is not None and not self._objection(at):
             advice = f"If that work was harmless, such as an alert, fork it at the step that failed, entry {at}. {advice}"
         return advice
 

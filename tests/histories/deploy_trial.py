@@ -177,7 +177,7 @@ class DeployTrial:
 
     def _steer(self, handle: Any) -> Callable[[], Awaitable[object]] | None:
         async def fork() -> None:
-            await handle.fork(min(2, len(await handle.journal())) // 2, fork_id)
+            await handle.fork(min(2, len(await handle.journal())) // 2, fork_id, force=True)
             self._orders[fork_id] = version
 
         async def unless_finished(request: Callable[[], Awaitable[None]]) -> None:

@@ -463,6 +463,14 @@ async def test_without_the_code_a_fork_is_judged_by_the_rows(monkeypatch, workfl
             await handle.fork(at)
 
 
+@in_virtual_time
+async def test_without_the_code_a_retry_says_what_can_finish_the_rollback(monkeypatch):
+    async with after_outage("ship", "undo card") as (_, handle):
+        monkeypatch.setattr(REGISTRY, "workflow", lack_code)
+        with pytest.raises(WorkflowError, match=r"Only a running process with that code can .* finish a rollback\.$"):
+            await handle.retry()
+
+
 def lack_code(name, *_):
     raise durable.NotRegistered(name)
 
