@@ -13,7 +13,9 @@ from durable.journal import reopening
 from durable.journal.codec import SUMMARIES
 from durable.journal.entries import Command, Completion, EntryType, Failure, Row, Start, Status
 from durable.workflows.machine import WorkflowMachine
+from durable.workflows.registry import REGISTRY
 from durable.workflows.replayer import replay_registered
+from durable.workflows.workflow_definition import may_contain
 
 _WORK = EntryType.CALL, EntryType.CHILD
 """The operations that can be a saga's steps."""
@@ -136,4 +138,16 @@ class RunHistory:
         if not work_rows or work_rows[-1] < cut_row:  # nothing is done again
             return False
         was_terminated = self._status is Status.CANCELLED and self._error is not None
-        return was_terminated or self._status is Status.COMPLETED or (work_rows[0] < cut_row and rollback_row <= work_rows[-1])
+        if work_rows[0] < cut_row and rollback_row <= work_rows[-1]:
+            return True
+        return (was_terminated or self._status is Status.COMPLETED) and self._may_have_sagas()
+
+    def _may_have_sagas(self) -> bool:
+        """False if the workflow's code is here, and has no saga. Repeating its plain calls is then what the user has asked for."""
+        start = self._rows[0]
+        assert isinstance(start, Start)
+        try:
+            workflow = REGISTRY.workflow(start.workflow, start.module)
+        except NotRegistered:
+            return True
+        return may_contain(workflow, lambda code: "saga" in code.co_names)

@@ -99,15 +99,7 @@ class Workflow(Generic[I, O]):
     @cached_property
     def has_handlers(self) -> bool:
         """Whether it may react to a cancel: its code has a ``try`` or a ``with``, or names an async helper that has one."""
-        functions: list[Any] = [self.body]
-        for function in functions:  # the list grows meanwhile
-            if not hasattr(function, "__code__"):
-                return True
-            instructions = (instruction for code in _nested_codes(function.__code__) for instruction in dis.get_instructions(code))
-            if any(instruction.opname == "PUSH_EXC_INFO" for instruction in instructions):
-                return True
-            functions += [helper for helper in _async_helpers(function) if helper not in functions]
-        return False
+        return may_contain(self, lambda code: any(each.opname == "PUSH_EXC_INFO" for each in dis.get_instructions(code)))
 
     @cached_property
     def input_type(self) -> ValueType[I]:
@@ -166,6 +158,16 @@ if TYPE_CHECKING:
 
     class WorkflowWithDefault(Workflow[I, O]):
         """What type checkers see if the input has a default, so that it may be left out."""
+
+
+def may_contain(workflow: Workflow[Any, Any], is_match: Callable[[CodeType], bool]) -> bool:
+    """Whether a workflow's code matches, or that of an async helper which it names. True if some of that code cannot be read."""
+    functions: list[Any] = [workflow.body]
+    for function in functions:  # the list grows meanwhile
+        if not hasattr(function, "__code__") or any(map(is_match, _nested_codes(function.__code__))):
+            return True
+        functions += [helper for helper in _async_helpers(function) if helper not in functions]
+    return False
 
 
 def _nested_codes(code: CodeType) -> Iterator[CodeType]:

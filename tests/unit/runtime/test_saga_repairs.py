@@ -463,6 +463,29 @@ async def test_without_the_code_a_fork_is_judged_by_the_rows(monkeypatch, workfl
             await handle.fork(at)
 
 
+@pytest.mark.parametrize("has_saga", [False, True])
+@in_virtual_time
+async def test_terminated_run_with_changed_code_needs_force_only_if_it_has_a_saga(has_saga):
+    async def first(ctx: Context) -> None:
+        await ctx.call(do, "old")
+        await ctx.receive("never")
+
+    async def without_saga(ctx: Context) -> None:
+        await ctx.sleep(1)
+
+    async def with_saga(ctx: Context) -> None:
+        async with ctx.saga():
+            await ctx.sleep(1)
+
+    async with durable.open("memory:") as runtime:
+        handle = await runtime.submit(durable.workflow("mend-changed")(first))
+        await settle()
+        await handle.terminate()
+        durable.workflow("mend-changed")(with_saga if has_saga else without_saga)
+        with pytest.raises(WorkflowError, match="No code here fits") if has_saga else nullcontext():
+            await handle.retry(from_start=True)
+
+
 @in_virtual_time
 async def test_without_the_code_a_retry_says_what_can_finish_the_rollback(monkeypatch):
     async with after_outage("ship", "undo card") as (_, handle):
