@@ -97,12 +97,18 @@ from travel import book_flight, book_hotel, cancel_flight, cancel_hotel
 """
 
 ORDER = f"{SHOP}@durable.workflow\nasync def process_order(ctx: Context, order: str) -> str:\n"
+GIVE_BACK = """
+@durable.function
+async def give_back(result=None):
+    if result is not None:
+        await refund(result)
+"""
 RIGHT["refund"] = [
     f"""{ORDER}
     async with ctx.saga() as saga:
-        saga.on_rollback(refund, await ctx.call(charge, order))
+        await saga.call(charge, order, undo=give_back)
         return await ctx.call(ship, order)
-""",
+{GIVE_BACK}""",
     f"""{ORDER}
     payment = await ctx.call(charge, order)
     try:
@@ -141,14 +147,13 @@ WRONG["refund"] = {
 """,
     "gets back more than he has paid": f"""{ORDER}
     async with ctx.saga() as saga:
-        payment = await ctx.call(charge, order)
-        saga.on_rollback(refund, payment)
+        payment = await saga.call(charge, order, undo=give_back)
         try:
             return await ctx.call(ship, order)
         except LorryFull:
             await ctx.call(refund, payment)
             raise
-""",
+{GIVE_BACK}""",
 }
 
 RIGHT["find_the_kill"] = [
@@ -249,16 +254,18 @@ RIGHT["trip"] = [
 RIGHT["trip"].append(f"""{TRIP}
     async with ctx.saga() as saga:
         for book, cancel in (book_flight, cancel_flight), (book_hotel, cancel_hotel):
-            saga.on_rollback(cancel, traveller)
-            await ctx.call(book, traveller)
+            await saga.call(book, traveller, undo=cancel)
 """)
 WRONG["trip"] = {
     "Cleo: the hotel books a room, and its answer is lost. In the end there is a hotel alone": f"""{TRIP}
     async with ctx.saga() as saga:
-        await ctx.call(book_flight, traveller)
-        saga.on_rollback(cancel_flight, traveller)
+        await saga.call(book_flight, traveller, undo=cancel_flight)
         await ctx.call(book_hotel, traveller)
-        saga.on_rollback(cancel_hotel, traveller)
+""",
+    "Ben: `book_hotel` fails every time, and is still being retried after an hour. NoRoom": f"""{TRIP}
+    async with ctx.saga() as saga:
+        await saga.call(book_flight, traveller, undo=cancel_flight)
+        await saga.call(book_hotel, traveller, undo=book_hotel)
 """,
     "Dan: the airline books a seat, and its answer is lost. In the end there is a flight alone": f"""{TRIP}
     await ctx.call(book_flight, traveller)
@@ -568,14 +575,20 @@ WRONG["old_ring"] = {
 }
 
 TRIP_WITH_CAR = f"""{SHOP}
+from functools import partial
 from travel import book_car, cancel_car, pay
 
 @durable.workflow
 async def book_trip(ctx: Context, traveller: str) -> None:
     async with ctx.saga() as saga:
         for book, cancel in (book_flight, cancel_flight), (book_hotel, cancel_hotel):
-            saga.on_rollback(cancel, traveller)
-            await ctx.call(book, traveller)
+            await saga.call(book, traveller, undo=cancel)
+"""
+GIVE_BACK_CAR = """
+@durable.function
+async def give_back_car(result=None):
+    if result is not None:
+        await cancel_car(result)
 """
 RIGHT["third_booking"] = [
     f"""{TRIP_WITH_CAR}
@@ -592,13 +605,11 @@ from travel import book_car, cancel_car, pay
 @durable.workflow
 async def book_trip(ctx: Context, traveller: str) -> None:
     async with ctx.saga() as saga:
-        saga.on_rollback(cancel_car, await ctx.call(book_car, traveller))
-        await ctx.call(book_flight, traveller)
-        saga.on_rollback(cancel_flight, traveller)
-        await ctx.call(book_hotel, traveller)
-        saga.on_rollback(cancel_hotel, traveller)
+        await saga.call(book_car, traveller, undo=give_back_car)
+        await saga.call(book_flight, traveller, undo=cancel_flight)
+        await saga.call(book_hotel, traveller, undo=cancel_hotel)
         await ctx.call(pay, traveller)
-""",
+{GIVE_BACK_CAR}""",
 ]
 WRONG["third_booking"] = {
     "declare `result=None`": f"""{TRIP_WITH_CAR}
@@ -612,21 +623,30 @@ WRONG["third_booking"] = {
 async def give_back(result=None):
     await cancel_car(result)
 """,
+    "Eve: `give_back` fails every time, and is still being retried after an hour. RuntimeError: no number": f"""{TRIP_WITH_CAR}
+        await saga.call(book_car, traveller, undo=give_back)
+        await ctx.call(pay, traveller)
+
+@durable.function
+async def give_back(result=None):
+    if result is None:
+        raise RuntimeError("no number")
+    await cancel_car(result)
+""",
     "`cancel_car` is called, but not with the number of a booking": f"""{TRIP_WITH_CAR}
-        saga.on_rollback(cancel_car, traveller)
-        await ctx.call(book_car, traveller)
+        await saga.call(book_car, traveller, undo=partial(cancel_car, number=traveller))
         await ctx.call(pay, traveller)
 """,
     "Eve: there is no car left. What is booked in the end: payment.": f"""{TRIP_WITH_CAR}
         await ctx.call(pay, traveller)
-        saga.on_rollback(cancel_car, await ctx.call(book_car, traveller))
-""",
+        await saga.call(book_car, traveller, undo=give_back_car)
+{GIVE_BACK_CAR}""",
     "Finn: the bank declines his card. What is booked in the end: car.": f"""{TRIP_WITH_CAR}
         await ctx.call(book_car, traveller)
         await ctx.call(pay, traveller)
 """,
     "Write `await ctx.call(book_car, …)`": f"""{TRIP_WITH_CAR}
-        saga.on_rollback(cancel_car, await book_car(traveller))
+        await book_car(traveller)
         await ctx.call(pay, traveller)
 """,
 }

@@ -6,7 +6,7 @@ from types import ModuleType
 
 import travel
 from bookstitch.cell import Wrong
-from exercises.runs import everywhere
+from exercises.runs import sagas_everywhere
 
 ALL = {"flight", "hotel", "car", "payment"}
 TRAVELLERS = {
@@ -20,7 +20,7 @@ TRAVELLERS = {
 def check(code: ModuleType) -> str:
     crashes = 0
     for traveller, what in TRAVELLERS.items():
-        ending, worlds, problems = everywhere(code.book_trip, traveller, travel.begin)
+        ending, worlds, problems = sagas_everywhere(code.book_trip, traveller, travel.begin)
         crashes += len(worlds) - 1
         if "SagaRollbackFailed" in ending and "(cancel_car)" not in ending:
             raise Wrong(f"{traveller}: {what}. Then a compensation fails. Does it cope when there is nothing to undo? {ending}")

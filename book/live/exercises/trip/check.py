@@ -6,7 +6,7 @@ from types import ModuleType
 
 import travel
 from bookstitch.cell import Wrong
-from exercises.runs import everywhere
+from exercises.runs import sagas_everywhere
 
 TRAVELLERS = {
     "Ada": "nothing fails",
@@ -19,7 +19,7 @@ TRAVELLERS = {
 
 def check(code: ModuleType) -> str:
     for traveller, what in TRAVELLERS.items():
-        ending, worlds, problems = everywhere(code.book_trip, traveller, travel.begin)
+        ending, worlds, problems = sagas_everywhere(code.book_trip, traveller, travel.begin)
         for booked in worlds:
             if booked.has_late_request:
                 booked.take_room()
