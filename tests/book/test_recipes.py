@@ -7,7 +7,7 @@ import runpy
 import shutil
 import subprocess
 import sys
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from dataclasses import make_dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -230,6 +230,79 @@ def test_a_bank_that_voids_no_key_keeps_the_late_charge(late_charge):
     late_charge["bank_refunds"] = lambda key: late_charge["payments"].pop(key, 0)
     run(late_charge["main"]())
     assert list(late_charge["payments"].values()) == [4200]
+
+
+def test_each_of_two_cards_is_refunded_when_the_shipment_fails(own_registrations, capsys):
+    program = runpy.run_path(str(EXAMPLES / "manual/two_cards.py"), run_name="two_cards")
+    assert crash_everywhere(program["buy"], "order-7").check().ending.status is durable.Status.FAILED
+    assert not any(program["payments"].values())
+    assert capsys.readouterr().out.splitlines()[:5] == [
+        "bank: charged the debit card",
+        "bank: refunded the debit card",
+        "bank: charged the credit card",
+        "lorry: recalled any parcel",
+        "bank: refunded the credit card",
+    ]
+
+
+class SlowShop:
+    """The services of `two_cards.py` at their worst. Each request takes eight seconds, and has its effect at the end."""
+
+    def __init__(self, program, first_card, refunds_down_s, can_ship):
+        self.first_card = first_card  # "raises" or "hangs", after it has taken the money
+        self.refunds_down_s = refunds_down_s
+        self.can_ship = can_ship
+        self.paid_cards = []
+        self.parcels = []
+        self.most_cards_at_once = 0
+        for name in "charge", "refund", "ship", "recall":
+            program[name].body = getattr(self, name)
+
+    async def charge(self, order, card):
+        await asyncio.sleep(8)
+        self.paid_cards.append(card)
+        self.most_cards_at_once = max(self.most_cards_at_once, len(self.paid_cards))
+        if card == "debit card":
+            await asyncio.sleep(3600 if self.first_card == "hangs" else 0)
+            raise ConnectionError("the answer is lost")
+
+    async def refund(self, order):
+        if self.refunds_down_s > 0:
+            self.refunds_down_s -= 8
+            await asyncio.sleep(8)
+            raise ConnectionError("refunds are down")
+        self.paid_cards.clear()
+
+    async def ship(self, order):
+        await asyncio.sleep(8)
+        self.parcels.append(order)
+        if not self.can_ship:
+            raise ConnectionError("the answer is lost")
+
+    async def recall(self, order):
+        self.parcels.clear()
+
+
+@pytest.mark.parametrize("can_ship", [True, False])
+@pytest.mark.parametrize("refunds_down_s", [0, 24])
+@pytest.mark.parametrize("first_card", ["raises", "hangs"])
+@in_virtual_time
+async def test_two_cards_pay_once_for_a_parcel_wherever_a_cancel_comes(own_registrations, first_card, refunds_down_s, can_ship):
+    program = runpy.run_path(str(EXAMPLES / "manual/two_cards.py"), run_name="two_cards")
+    for cancel_at_s in [*range(0, 80, 2), 3600]:
+        shop = SlowShop(program, first_card, refunds_down_s, can_ship)
+        async with await open_node() as node:
+            handle = await node.submit(program["buy"], "order-7")
+            await asyncio.sleep(cancel_at_s)
+            await handle.cancel()
+            with suppress(durable.WorkflowCancelled, durable.WorkflowFailed):
+                await handle
+            await asyncio.sleep(3600)
+            is_delivered = await handle.status() is durable.Status.COMPLETED
+        assert shop.paid_cards == (["credit card"] if is_delivered else []), cancel_at_s
+        assert shop.parcels == (["order-7"] if is_delivered else []), cancel_at_s
+        assert shop.most_cards_at_once <= 1, cancel_at_s
+    assert is_delivered == can_ship  # the last cancel comes after the end
 
 
 def test_only_a_declared_price_comes_back_as_a_decimal(own_registrations, capsys):

@@ -26,7 +26,7 @@ async def charge(key: str, cents: int) -> None:
     await asyncio.sleep(60)
 
 
-@durable.function(retry=durable.RetryPolicy(deadline=86_400))
+@durable.function
 async def refund(key: str) -> None:
     bank_refunds(key)
 

@@ -1,7 +1,6 @@
 import durable
 
 retry = durable.RetryPolicy(max_attempts=5, initial_delay=1)  # for 15 s
-for_a_day = durable.RetryPolicy(deadline=86_400)  # outlasts an outage
 
 
 @durable.function(retry=retry, timeout=30)
@@ -12,7 +11,7 @@ async def charge(order: str) -> str:
     return f"payment-of-{order}"
 
 
-@durable.function(retry=for_a_day)
+@durable.function
 async def refund(order: str) -> None:
     await durable.current_call().emit("refunding whatever was paid")
 
@@ -23,7 +22,7 @@ async def ship(order: str) -> str:
     return f"parcel-of-{order}"
 
 
-@durable.function(retry=for_a_day)
+@durable.function
 async def recall(order: str) -> None:
     await durable.current_call().emit("recalling any parcel")
 
