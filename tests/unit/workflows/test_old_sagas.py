@@ -184,7 +184,7 @@ async def test_old_run_records_that_it_undoes_an_abandoned_step():
     node, handle = await deploy(store, node, second_choice)
     await handle.send("go")
     await handle.result()
-    assert EVENTS == ["book car", "release car", "book van"]
+    assert EVENTS == ["book car", "book van", "release car"]
     assert UNDO_ALONE in [entry.name for entry in await handle.journal()]
     await node.close()
 

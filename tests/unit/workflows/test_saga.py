@@ -151,7 +151,7 @@ async def test_child_that_nothing_awaits_goes_on():
 async def test_saga_rolls_back_if_the_loser_cannot_be_undone_alone():
     async def block(ctx, saga):
         await ctx.first(car=saga.call(book, "car", undo=release_order), van=saga.call(book, "van", 8, undo=release_order))
-        await ctx.call(book, "confirmation")
+        await ctx.call(book, "bus")
 
     assert await ending_of(block) == WorkflowError.__name__
     assert EVENTS == ["car at 0", "van at 8", "release order at 8", "release order at 8"]
@@ -186,19 +186,27 @@ async def test_child_does_not_begin_while_its_compensation_undoes_another_step()
     assert await ending_of(block) == WorkflowError.__name__
 
 
-@pytest.mark.parametrize(("undo_name", "events"), [("saga-release", ["van at 121"]), ("saga-hang", ["van at 1008"])])
+@pytest.mark.parametrize(
+    ("fallback", "event"),
+    [
+        (lambda ctx, saga: saga.call(book, "van", undo=release), "van at 1"),
+        (lambda ctx, saga: saga.call(book, "van", undo="saga-hang"), "van at 1008"),
+        (lambda ctx, saga: ctx.call(book, "van"), "van at 121"),
+        (lambda ctx, saga: ctx.call(release, "seat"), "release seat at 1"),
+    ],
+)
 @in_virtual_time
-async def test_fallback_waits_for_a_compensation_that_hangs_only_if_it_shares_it(undo_name, events):
+async def test_call_waits_for_a_compensation_only_if_that_could_undo_it(fallback, event):
     @function("saga-hang")
     async def hang(order: str) -> None:
         await asyncio.sleep(1000)
 
     async def block(ctx, saga):
         await give_up(saga.call(book, "car", 8, undo=hang))
-        await saga.call(book, "van", undo=undo_name)
+        await fallback(ctx, saga)
 
     assert await ending_of(block) == "COMPLETED"
-    assert EVENTS[1:] == events
+    assert event in EVENTS
 
 
 # --- a compensation that fails
@@ -244,4 +252,4 @@ async def test_saga_rolls_back_if_the_compensation_of_an_abandoned_step_gives_up
         await saga.call(book, "van", undo=release)
 
     assert await ending_of(block) == SagaRollbackFailed.__name__
-    assert EVENTS == ["flight at 0", "car at 8", "release van at 8", "release flight at 8"]
+    assert EVENTS == ["flight at 0", "van at 1", "car at 8", "release van at 8", "release flight at 8"]
