@@ -106,6 +106,13 @@ async def second_choice(ctx) -> None:
         await ctx.receive("go")
 
 
+async def race_at_the_end(ctx) -> None:
+    async with ctx.saga() as saga:
+        await ctx.first(car=saga.call(book, "car", undo=release), late=ctx.sleep(1))
+    await ctx.call(book, "van")
+    await ctx.receive("go")
+
+
 AFTER_THE_CALL = [after, as_argument, in_async_helper, in_plain_helper, after_a_task]
 
 
@@ -189,14 +196,15 @@ async def test_old_run_records_that_it_undoes_an_abandoned_step():
     await node.close()
 
 
+@pytest.mark.parametrize("body", [second_choice, race_at_the_end])
 @pytest.mark.parametrize("is_old", [True, False])
 @in_virtual_time
-async def test_run_goes_on_where_an_older_worker_has_left_an_abandoned_step(is_old):
+async def test_run_goes_on_where_an_older_worker_has_left_an_abandoned_step(body, is_old):
     store = InMemoryStore.open()
     with worker_of_0_12():
-        node, _ = await submit(store, second_choice, is_old=is_old)
+        node, _ = await submit(store, body, is_old=is_old)
         await asyncio.sleep(60)
-    node, handle = await deploy(store, node, second_choice)
+    node, handle = await deploy(store, node, body)
     await handle.send("go")
     await handle.result()
     assert EVENTS == ["book car", "book van"]

@@ -109,17 +109,92 @@ async def test_earlier_step_is_not_undone_with_the_loser_of_a_race():
     assert EVENTS == ["flight at 0", "hotel at 9", "release hotel at 9"]
 
 
-@pytest.mark.parametrize(("is_awaited_later", "events"), [(True, ["car at 8"]), (False, ["car at 8", "release car at 8"])])
+@pytest.mark.parametrize(
+    ("then", "ending"), [("await", "COMPLETED"), ("poll", "COMPLETED"), ("cancel", "COMPLETED"), ("leave", "WorkflowError")]
+)
 @in_virtual_time
-async def test_shielded_step_stands_if_the_code_returns_to_it(is_awaited_later, events):
+async def test_shielded_step_stands_if_the_code_returns_to_it(then, ending):
     async def block(ctx, saga):
         step = saga.call(book, "car", 8, undo=release)
         await give_up(asyncio.shield(step))
-        if is_awaited_later:
+        await ctx.sleep(20)
+        if then == "await":
             await step
+        elif then == "poll":
+            assert step.done()
+        elif then == "cancel":
+            step.cancel()
+
+    assert await ending_of(block) == ending
+    assert EVENTS[1:] == ([] if then in ("await", "poll") else ["release car at 21"])
+
+
+def book_three(saga):
+    return [saga.call(book, part, duration_s, undo=release) for part, duration_s in (("a", 0), ("b", 0), ("c", 8))]
+
+
+@in_virtual_time
+async def test_gather_that_times_out_is_undone_newest_first():
+    async def block(ctx, saga):
+        await asyncio.wait_for(asyncio.gather(*book_three(saga)), 1)
+
+    assert await ending_of(block) == "TimeoutError"
+    assert EVENTS[3:] == ["release c at 8", "release b at 8", "release a at 8"]
+
+
+@in_virtual_time
+async def test_result_that_is_read_after_a_gather_has_timed_out_stands():
+    async def block(ctx, saga):
+        steps = book_three(saga)
+        await give_up(asyncio.gather(*steps))
+        assert steps[0].result() == "a"
 
     assert await ending_of(block) == "COMPLETED"
-    assert events == EVENTS
+    assert EVENTS[2:] == ["release b at 1", "c at 8", "release c at 8"]
+
+
+@in_virtual_time
+async def test_gather_that_has_timed_out_may_be_tried_again():
+    async def block(ctx, saga):
+        await give_up(asyncio.gather(*book_three(saga)))
+        await asyncio.gather(*book_three(saga))
+
+    assert await ending_of(block) == "COMPLETED"
+    for part in "abc":
+        assert [event.split()[0] for event in EVENTS if part in event.split()] == [part, "release", part]
+
+
+@in_virtual_time
+async def test_race_may_end_the_block_before_its_cancel_has_reached_the_loser():
+    async def block(ctx, saga):
+        async def book_in_group():
+            async with asyncio.TaskGroup() as group:
+                group.create_task(saga.call(book, "car", 8, undo=release))
+
+        await ctx.first(car=book_in_group(), late=ctx.sleep(1))
+
+    assert await ending_of(block) == "COMPLETED"
+    assert EVENTS == ["car at 8", "release car at 8"]
+
+
+@in_virtual_time
+async def test_child_is_undone_after_cancel_and_wait():
+    async def block(ctx, saga):
+        step = saga.start(child, "order", undo=release_order)
+        await ctx.sleep(1)
+        await step.cancel_and_wait()
+
+    assert await ending_of(block) == "COMPLETED"
+    assert EVENTS == ["release order at 1"]
+
+
+@in_virtual_time
+async def test_child_is_not_undone_in_silence_with_a_call_beside_it():
+    async def block(ctx, saga):
+        saga.start(child, "order", undo=release_order)
+        await give_up(saga.call(book, "coupon", 8, undo=release))
+
+    assert await ending_of(block) == "WorkflowError"
 
 
 @pytest.mark.parametrize("duration_s", [0, 8])
