@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import nullcontext, suppress
+from functools import partial
 
 import pytest
 from support.memory_nodes import in_virtual_time
@@ -50,8 +51,7 @@ async def timeline(ending, *, nodes="bb", overrun_s=3, has_saga=True, detached=F
             await ctx.call(note, "ship")
             return
         async with ctx.saga() as saga:
-            saga.on_rollback(note, "refund")
-            await ctx.start(child, workflow_id="child")
+            await saga.start(child, workflow_id="child", undo=partial(note, "refund"))
             raise LookupError("sold out")
 
     EVENTS.clear()
@@ -79,12 +79,17 @@ async def test_refund_follows_the_charge(ending, nodes, caplog):
     assert "still under way" not in caplog.text
 
 
-@pytest.mark.parametrize("nodes", ["aa", "bb", "bc"])
+@pytest.mark.parametrize("nodes", ["bb", "bc"])
 @pytest.mark.parametrize("ending", ["cancel", "timeout", "caught timeout"])
 @in_virtual_time
-async def test_wait_that_runs_out_is_logged(ending, nodes, caplog):
+async def test_wait_for_another_node_runs_out_and_is_logged(ending, nodes, caplog):
     assert await timeline(ending, nodes=nodes, overrun_s=30) == "refund 15, charge 40"
     assert "still under way after a wait of 5 s" in caplog.text
+
+
+@in_virtual_time
+async def test_wait_on_the_same_node_outlasts_drain():
+    assert await timeline("cancel", nodes="aa", overrun_s=30) == "charge 40, refund 40"
 
 
 @pytest.mark.parametrize("next_owner", ["b", "c"])

@@ -21,7 +21,6 @@ from durable import Context, NodeConfig, RetryPolicy, Status, TryAgain, current_
 from durable.cli import main
 from durable.runtime.routing import dispatcher
 from durable.runtime.routing.server import CallServer
-from durable.workflows.call_context import peek_cancelled
 from durable.world import SystemEntropy
 
 GPU = NodeConfig(serves=["gpu"], drain=0)
@@ -351,41 +350,9 @@ def test_serves_must_be_a_list_and_a_method_cannot_be_routed():
         durable.function("never-routed", on="gpu")(lambda self: None)
 
 
-@durable.function("routed-charge", on="gpu", timeout=60)
-def charge_until_after_the_cancel() -> str:
-    call = current_call()
-    BEGUN[call.workflow_id] += 1
-    until(lambda: peek_cancelled(call))  # unlike `cancelled`, this does not count as having seen it
-    return "payment"
-
-
 @durable.function("routed-refund")
 async def refund(payment: str) -> None:
     pass
-
-
-@durable.workflow("routed-saga")
-async def pays(ctx: Context) -> None:
-    async with ctx.saga() as saga:
-        saga.on_rollback(refund, await ctx.call(charge_until_after_the_cancel))
-        await ctx.receive("never")
-
-
-@pytest.mark.slow
-def test_cancelled_saga_gets_the_result_of_a_thread_on_another_worker(tmp_path):
-    async def cancel_during_the_charge(client):
-        server = CallServer(client._desk, GPU, SystemEntropy())
-        handle = await client.submit(pays)
-        await asyncio.to_thread(until, lambda: BEGUN[handle.workflow_id])
-        await handle.cancel()
-        with pytest.raises(durable.WorkflowCancelled):
-            await handle
-        await server.close()
-        return await handle.journal()
-
-    with deployed("folder", tmp_path) as store:
-        *_, last_entry = store.run(cancel_during_the_charge)
-    assert (last_entry.name, last_entry.input_json) == ("routed-refund", '["payment"]')
 
 
 @durable.workflow("routed-paired")

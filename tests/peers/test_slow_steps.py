@@ -76,6 +76,7 @@ def short_grace(monkeypatch):
         return postpones_timer(waits, timer)
 
     monkeypatch.setattr(saga_step, "GRACE_MS", 10)
+    monkeypatch.setattr(saga_waits, "PATIENCE_S", 0.01)
     monkeypatch.setattr(saga_waits.SagaWaits, "postpones_timer", announce)
 
 
@@ -112,6 +113,7 @@ def test_thread_on_another_worker_is_treated_alike(tmp_path, caplog, behaviour, 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["slow-job", "slow-wrapped"])
-def test_step_that_never_ends_by_itself_does_not_block_the_rollback(name):
+def test_step_that_never_ends_by_itself_does_not_block_the_rollback(name, monkeypatch):
+    monkeypatch.setattr(saga_waits, "PATIENCE_MAX_S", 0.01)
     with durable.open("memory:", NodeConfig(drain=0)) as runtime:
         assert refunds_after_cancel(runtime, name, "needs its compensation") == [None]

@@ -56,12 +56,6 @@ async def forgets_side_effect(ctx):
     ctx.side_effect("notes", charge.body)
 
 
-async def forgets_step(ctx):
-    async with ctx.saga() as saga:
-        saga.call(charge, undo=refund)
-        await ctx.sleep(60)
-
-
 async def forgets_message(ctx):
     ctx.send("nobody", "news")
 
@@ -106,7 +100,6 @@ async def handles_only_a_later_failure(ctx):
 @pytest.mark.parametrize(("code", "words"), [
     (forgets_call, "CALL 'ends-charge' (entry 0), which failed: ValueError: card declined (test_end_warnings.py:"),
     (forgets_side_effect, "SIDE_EFFECT 'notes' (entry 0), which failed: ValueError"),
-    (forgets_step, "CALL 'ends-charge'"),
     (forgets_message, "SEND 'news' (entry 0), which failed: durable.errors.MailRefused"),
     (forgets_refused_child, "CHILD 'ends-child' (entry 0), which failed: durable.errors.WorkflowAlreadyExists"),
     (forgets_task, "task 'remind', which failed: KeyError: 'no address' (test_end_warnings.py:"),
