@@ -1,7 +1,8 @@
 """A transaction that commits gets its compensation, whatever arrives during the commit."""
 
 import asyncio
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext
+from functools import partial
 
 import pytest
 from support import postgres_servers
@@ -30,13 +31,10 @@ class Bank:
             return amount
 
         @durable.workflow("sagas-order")
-        async def order(ctx: durable.Context) -> None:
-            async def withdraw():
-                async with ctx.saga() as saga:
-                    saga.on_rollback(add, -await ctx.call(add, -30))
-                    await ctx.receive("never")
-
-            await ctx.first(withdrawal=withdraw(), stop=ctx.receive("stop"))
+        async def order(ctx: durable.Context) -> str:
+            async with ctx.saga() as saga:
+                withdrawal = saga.call(add, -30, undo=partial(add, 30))
+                return (await ctx.first(withdrawal=withdrawal, stop=ctx.receive("stop"))).name
 
         self.add = add
         self.order = order
@@ -58,64 +56,61 @@ def bank():
     bank.let_commit()
 
 
-@pytest.mark.parametrize("trouble", ["cancel", "message", "timeout"])
+def time_out_withdrawal(node):
+    node._engine.runner.time_out_attempt(node._engine.live["order"].running_calls[0], 1)
+
+
+async def give_up_withdrawal(handle, trouble):
+    await (handle.cancel() if trouble == "cancel" else handle.send("stop"))
+
+
+async def check_end(handle, trouble):
+    with pytest.raises(durable.WorkflowCancelled) if trouble == "cancel" else nullcontext():
+        assert await handle == "stop"
+
+
+@pytest.mark.parametrize("has_timed_out", [False, True])
+@pytest.mark.parametrize("trouble", ["cancel", "lost race"])
 @asynchronous
-async def test_transaction_that_is_committing_is_undone(bank, trouble):
-    async with await open_node(drain=PATIENCE_S) as node:
+async def test_transaction_that_is_committing_is_undone(bank, trouble, has_timed_out):
+    async with await open_node() as node:
         handle = await node.submit(bank.order, workflow_id="order")
         await until(bank.is_committing)
-        execution = node._engine.live["order"]
-        if trouble == "timeout":
-            [running_call] = execution.running_calls.values()
-            node._engine.runner.time_out_attempt(running_call, 1)
-        await (handle.cancel() if trouble == "cancel" else handle.send("stop"))
-        await until(lambda: execution.has_held_event or execution.status.finished)
+        if has_timed_out:
+            time_out_withdrawal(node)
+        await give_up_withdrawal(handle, trouble)
         bank.let_commit()
-        with suppress(durable.WorkflowCancelled):
-            await handle
+        await check_end(handle, trouble)
     assert bank.amounts() == [-30, 30]
 
 
-@pytest.mark.parametrize("registration", ["before", "after", "never"])
 @asynchronous
-async def test_saga_that_is_cancelled_in_its_last_commit_is_whole(bank, registration, caplog):
-    @durable.workflow("sagas-last")
-    async def pays(ctx: durable.Context) -> None:
-        async with ctx.saga() as saga:
-            if registration == "before":
-                saga.on_rollback(bank.add, 30)
-            await ctx.call(bank.add, -30)
-            if registration == "after":
-                saga.on_rollback(bank.add, 30)
-
-    async with await open_node(drain=PATIENCE_S) as node:
-        handle = await node.submit(pays)
+async def test_transaction_that_times_out_in_its_commit_has_succeeded(bank):
+    async with await open_node() as node:
+        handle = await node.submit(bank.order, workflow_id="order")
         await until(bank.is_committing)
-        await handle.cancel()
+        time_out_withdrawal(node)
         bank.let_commit()
-        with pytest.raises(durable.WorkflowCancelled) if registration == "before" else nullcontext():
-            await handle
-    assert bank.amounts() == ([-30, 30] if registration == "before" else [-30])
-    assert ("the saga is complete" in caplog.text) == (registration != "before")
-    assert ("transaction 'sagas-add' (entry 0)" in caplog.text) == (registration == "before")
+        assert await handle == "withdrawal"
+    assert bank.amounts() == [-30]
 
 
 @pytest.mark.parametrize("has_committed", [True, False])
+@pytest.mark.parametrize("trouble", ["cancel", "lost race"])
 @asynchronous
-async def test_cancel_after_a_crash_undoes_a_transaction_only_if_it_has_committed(bank, has_committed):
+async def test_transaction_is_undone_after_a_crash_only_if_it_has_committed(bank, trouble, has_committed):
     log = held()
     async with await open_node(log=log) as node:
         handle = await node.submit(bank.order, workflow_id="order")
         await until(bank.is_committing)
-        await handle.cancel()
+        await give_up_withdrawal(handle, trouble)
         store_at_crash = log.survivors()
     if not has_committed:
         bank.schema.sql("select pg_terminate_backend(pid) from pg_locks where objid = 7 and not granted")
         await until(lambda: not bank.is_committing())
     bank.let_commit()
-    async with await open_node(store_at_crash, drain=PATIENCE_S) as node:
-        with pytest.raises(durable.WorkflowCancelled):
-            await node.handle("order")
+    async with await open_node(store_at_crash) as node:
+        await check_end(node.handle("order"), trouble)
     assert bank.amounts() == ([-30, 30] if has_committed else [])
 
 
@@ -131,22 +126,18 @@ async def test_commit_that_waits_for_its_retry_is_undone_if_a_sibling_fails_in_a
     @durable.workflow("sagas-sibling")
     async def order(ctx: durable.Context) -> None:
         async with ctx.saga() as saga:
-            withdrawal = ctx.call(bank.add, -30, retry=durable.RetryPolicy(initial_delay=3600, max_delay=3600))
-            failure = ctx.call(decline)
-            await ctx.first(withdrawal=withdrawal, failure=asyncio.shield(failure))
-            saga.on_rollback(bank.add, 30)
-            await failure
+            retry = durable.RetryPolicy(initial_delay=3600, max_delay=3600)
+            await asyncio.gather(saga.call(bank.add, -30, retry=retry, undo=partial(bank.add, 30)), ctx.call(decline))
 
     async with await open_node(drain=PATIENCE_S) as node:
         handle = await node.submit(order, workflow_id="order")
         await until(bank.is_committing)
-        running_calls = node._engine.live["order"].running_calls
-        node._engine.runner.time_out_attempt(running_calls[0], 1)
+        time_out_withdrawal(node)
         bank.let_commit()
         await until(bank.amounts)
         await handle.pause()
         gate.open()
-        await until(lambda: not running_calls)
+        await until(lambda: not node._engine.live["order"].running_calls)
         await handle.resume()
         with pytest.raises(durable.WorkflowFailed, match="sold out"):
             await handle

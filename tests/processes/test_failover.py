@@ -55,10 +55,10 @@ class Bench:
         found = [Line(word, name, int(n), int(process), epoch, int(value)) for word, name, n, process, epoch, value in words]
         return [line for line in found if line.workflow == workflow_id and step in (None, line.step)]
 
-    async def at_the_gate(self, workflow_id: str, runs: int = 1) -> str:
+    async def at_the_gate(self, workflow_id: str, runs: int = 1, step: int | None = 1) -> str:
         """Wait until the gate of this workflow has been reached so often; which node runs it now."""
         async with asyncio.timeout(PATIENCE_S):
-            while len(began := [line for line in self.lines(workflow_id, 1) if line.word == "began"]) < runs:
+            while len(began := [line for line in self.lines(workflow_id, step) if line.word == "began"]) < runs:
                 await asyncio.sleep(0.01)
         (node,) = [node for node in self.cluster.nodes if self.cluster.process_id(node) == began[-1].process]
         return str(node)
@@ -159,6 +159,27 @@ def test_a_workflow_whose_owner_is_killed_goes_on_elsewhere_in_a_higher_epoch(tm
         journal = await client.handle("w").journal()
         assert [entry.sequence_number for entry in journal] == [0, 1, 2]
         assert all(entry.completed for entry in journal)
+
+    on_cluster(3, body, tmp_path)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("fails", "bookings"), [(True, set()), (False, {"flight", "hostel"})], ids=["rollback", "lost race"])
+def test_saga_whose_owner_is_killed_in_a_compensation_ends_with_the_right_bookings(
+    fails: bool, bookings: set[str], tmp_path: Path
+) -> None:
+    def booked() -> set[str]:
+        return {file.stem for file in tmp_path.glob("*.booked")}
+
+    async def body(bench: Bench, client: Any) -> None:
+        await client.submit("failover-trip", fails, workflow_id="w")
+        owner = await bench.at_the_gate("w", step=None)
+        assert booked() == {"flight", "hotel"}
+        await bench.cluster.kill(owner)
+        assert await bench.at_the_gate("w", runs=2, step=None) != owner
+        bench.open_gate()
+        await result_of(client, "w")
+        assert booked() == bookings
 
     on_cluster(3, body, tmp_path)
 

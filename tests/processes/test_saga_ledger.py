@@ -18,8 +18,8 @@ import durable
 pytestmark = pytest.mark.slow
 SEED = 1
 STEP_KINDS = ["thread", "async", "routed", "child", "transaction", "async-transaction"]
-TROUBLES = ["cancel", "cancel", "deadline", "timeout", "step timeout", "gather", "task group", "none", "last step"]
-ORDERS_PER_ROUND = 27
+TROUBLES = ["cancel", "cancel", "deadline", "timeout", "step timeout", "gather", "task group", "none", "last step", "race"]
+ORDERS_PER_ROUND = 30
 SLOW_LEDGER = """
     create table durable.ledger (booking text, amount int);
     create function durable.slow() returns trigger language plpgsql as 'begin perform pg_sleep(0.08); return null; end';
@@ -51,11 +51,11 @@ def kinds_of(order_id):
     return STEP_KINDS + (["once", "limited", "process"] if number < TROUBLES.index("none") else [])
 
 
-async def place_order(client, order_id, trouble, paired_share):
+async def place_order(client, order_id, trouble):
     draw = random.Random(f"{SEED} {order_id}")
     after_s = draw.uniform(0.01, 0.6)
     kinds = kinds_of(order_id)
-    plan = draw.sample(kinds, len(kinds)), trouble, after_s, draw.random() < paired_share
+    plan = draw.sample(kinds, len(kinds)), trouble, after_s
     await asyncio.sleep(draw.uniform(0, 0.3))
     handle = await client.submit("order", plan, order_id, timeout=after_s if trouble == "deadline" else None)
     if trouble == "cancel":
@@ -63,9 +63,9 @@ async def place_order(client, order_id, trouble, paired_share):
         await handle.cancel()
 
 
-async def place_orders(client, round_name, paired_share):
+async def place_orders(client, round_name):
     troubles_by_id = {f"{round_name}-{number}": TROUBLES[number % len(TROUBLES)] for number in range(ORDERS_PER_ROUND)}
-    await asyncio.gather(*(place_order(client, order_id, trouble, paired_share) for order_id, trouble in troubles_by_id.items()))
+    await asyncio.gather(*(place_order(client, order_id, trouble) for order_id, trouble in troubles_by_id.items()))
     return list(troubles_by_id)
 
 
@@ -80,15 +80,15 @@ async def completed_among(client, order_ids):
 
 @pytest.mark.parametrize("store", KINDS)
 def test_every_ledger_balances(store, tmp_path):
-    check_ledger(store, tmp_path, ["killed"], paired_share=0.5)
+    check_ledger(store, tmp_path, ["killed"])
 
 
 @pytest.mark.parametrize("store", KINDS)
 def test_two_hundred_sagas_balance_through_stops_and_kills(store, tmp_path):
-    check_ledger(store, tmp_path, ["killed", *["stopped", "killed"] * 4], paired_share=1)
+    check_ledger(store, tmp_path, ["killed", *["stopped", "killed"] * 4])
 
 
-def check_ledger(store, tmp_path, endings, paired_share):
+def check_ledger(store, tmp_path, endings):
     """Each of ``endings`` interrupts one round of orders. A calm round follows."""
     schema = postgres_servers.Schema()
     schema.sql(SLOW_LEDGER)
@@ -102,10 +102,10 @@ def check_ledger(store, tmp_path, endings, paired_share):
             with workers(store, address, tmp_path, schema.url, stops=ending == "stopped"):
                 async with durable.connect(address) as client:
                     await completed_among(client, order_ids)
-                    order_ids += await place_orders(client, f"{ending}{index}", paired_share)
+                    order_ids += await place_orders(client, f"{ending}{index}")
         with workers(store, address, tmp_path, schema.url):
             async with durable.connect(address) as client:
-                order_ids += await place_orders(client, "calm", paired_share)
+                order_ids += await place_orders(client, "calm")
                 return await completed_among(client, order_ids)
 
     completed_ids = asyncio.run(run_orders())
@@ -113,6 +113,6 @@ def check_ledger(store, tmp_path, endings, paired_share):
     ledger = Counter(file.name for file in (tmp_path / "booked").iterdir())
     ledger.update(dict(schema.sql("select booking, sum(amount) from durable.ledger group by 1 having sum(amount) <> 0")))
     assert dict(ledger) == {f"{order_id} {kind}": 1 for order_id in completed_ids for kind in kinds_of(order_id)}
-    assert {"calm-7", "killed0-7"} <= set(completed_ids)  # these have no trouble
+    assert {"calm-7", "killed0-7", "calm-9", "killed0-9"} <= set(completed_ids)  # these have no trouble, or only lose races
     assert not {"calm-8", "killed0-8"} & set(completed_ids)  # these are cancelled in their last step
     assert schema.sql("select 1 from durable.ledger where amount < 0")

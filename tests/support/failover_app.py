@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import random
 import time
+from contextlib import suppress
 from pathlib import Path
 
 from durable import Context, current_call, function, workflow
@@ -57,4 +58,29 @@ async def quick(ctx: Context, number: int) -> int:
     return number * number
 
 
-WORKFLOWS = (gated, quick)
+@function("failover-book")
+def book(part: str, duration_s: float = 0) -> None:
+    time.sleep(duration_s)
+    Path(os.environ[FOLDER], f"{part}.booked").touch()
+
+
+@function("failover-release")
+def release(part: str) -> None:
+    gate.body("gate")
+    Path(os.environ[FOLDER], f"{part}.booked").unlink(missing_ok=True)
+
+
+@workflow("failover-trip")
+async def trip(ctx: Context, fails: bool) -> None:
+    """A saga whose compensations wait at the gate. It fails, or else the hotel loses a race and is replaced."""
+    with suppress(LookupError):
+        async with ctx.saga() as saga:
+            await saga.call(book, "flight", undo=release)
+            if fails:
+                await saga.call(book, "hotel", undo=release)
+                raise LookupError("sold out")
+            await ctx.first(hotel=saga.call(book, "hotel", 1, undo=release), late=ctx.sleep(0.1))
+            await saga.call(book, "hostel", undo=release)
+
+
+WORKFLOWS = (gated, quick, trip)

@@ -1,4 +1,4 @@
-"""Sagas in both spellings, with a step of each kind, and the processes that run them.
+"""Sagas with a step of each kind, and the processes that run them.
 
     python -m support.saga_app folder|postgres|cluster|server ADDRESS FOLDER DATABASE
 
@@ -93,11 +93,11 @@ async def book_in_child(ctx: durable.Context, timeout_s: float | None) -> None:
     await ctx.call(FUNCTIONS["thread"], "child", timeout=timeout_s)
 
 
-async def order(ctx: durable.Context, plan: tuple[list[str], str, float, bool]) -> None:
-    kinds, trouble, after_s, is_paired = plan
+async def order(ctx: durable.Context, plan: tuple[list[str], str, float]) -> None:
+    kinds, trouble, after_s = plan
     timeout_s = after_s / 4 if trouble == "step timeout" else None
 
-    def take_paired_step(kind: str):
+    def take_step(kind: str):
         if kind in TRANSACTIONS:
             return saga.call(TRANSACTIONS[kind], kind, 1, timeout=timeout_s, undo=partial(TRANSACTIONS[kind], amount=-1))
         if kind == "child":
@@ -106,17 +106,7 @@ async def order(ctx: durable.Context, plan: tuple[list[str], str, float, bool]) 
 
     async def take_steps(kinds: list[str]) -> None:
         for kind in kinds:
-            if is_paired:
-                await take_paired_step(kind)
-            elif kind in TRANSACTIONS:
-                await ctx.call(TRANSACTIONS[kind], kind, 1, timeout=timeout_s)
-                saga.on_rollback(TRANSACTIONS[kind], kind, -1)
-            elif kind == "child":
-                saga.on_rollback(release, kind)
-                await ctx.start("book_in_child", timeout_s, workflow_id=f"{ctx.workflow_id}/child")
-            else:
-                saga.on_rollback(release, kind)
-                await ctx.call(FUNCTIONS[kind], kind, timeout=timeout_s)
+            await take_step(kind)
 
     async with asyncio.timeout(after_s if trouble == "timeout" else None), ctx.saga() as saga:
         if trouble == "gather":
@@ -125,6 +115,10 @@ async def order(ctx: durable.Context, plan: tuple[list[str], str, float, bool]) 
             async with asyncio.TaskGroup() as group:
                 for branch in take_steps(kinds[:2]), take_steps(kinds[2:]), ctx.call(fail, after_s):
                     group.create_task(branch)
+        elif trouble == "race":
+            for kind in kinds:
+                if kind == "child" or (await ctx.first(step=take_step(kind), late=ctx.sleep(after_s / 8))).name == "late":
+                    await take_step(kind)  # the loser is undone first, so one booking stands
         elif trouble == "last step":
             await take_steps(kinds)
             await take_steps(["cancelling"])
