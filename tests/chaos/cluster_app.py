@@ -14,6 +14,7 @@ import os
 import random
 import time
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -105,8 +106,7 @@ async def saga(ctx: Context, fail_at: int) -> list[int]:
     try:
         async with ctx.saga() as steps:
             for n in range(fail_at):
-                done.append(await ctx.call(step, f"do {n}"))
-                steps.on_rollback(step, f"undo {n}")
+                done.append(await steps.call(step, f"do {n}", undo=partial(step, f"undo {n}")))
             await ctx.call(refuse, f"step {fail_at}")
     except ValueError:
         return done

@@ -11,6 +11,7 @@ import os
 import random
 import threading
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 from durable import Context, RetryPolicy, current_call, function, workflow
@@ -77,8 +78,7 @@ async def saga(ctx: Context, fail_at: int) -> list[int]:
             for n in range(4):
                 if n == fail_at:
                     await ctx.call(fail, f"step {n}")
-                done.append(await ctx.call(draw, f"do {n}"))
-                steps.on_rollback(draw_in_thread, f"undo {n}")
+                done.append(await steps.call(draw, f"do {n}", undo=partial(draw_in_thread, f"undo {n}")))
     except ValueError:
         undone = [fail_at]
     return done + undone

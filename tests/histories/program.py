@@ -8,10 +8,12 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from datetime import UTC, datetime
+from functools import partial
 from random import Random
 from typing import Any, NamedTuple
 
 from durable import Context, Limit, function, workflow
+from durable.workflows.saga import Saga
 
 TICK_S = 60
 CALLS = ("call", "limited", "undoable", "flaky")
@@ -84,12 +86,12 @@ async def order(ctx: Context, job: tuple[list[Step], int]) -> None:
         for number, step in enumerate(steps[first:], first):
             if step.kind == "continue":
                 ctx.continue_as_new((steps, number + 1))
-            ctx.state["seen"] = [*ctx.state.get("seen", []), await _take(ctx, number, step)]
-            if step.kind == "undoable":
-                saga.on_rollback(do, ctx.workflow_id, f"undo {number}")
+            ctx.state["seen"] = [*ctx.state.get("seen", []), await _take(ctx, saga, number, step)]
 
 
-async def _take(ctx: Context, number: int, step: Step) -> Any:
+async def _take(ctx: Context, saga: Saga, number: int, step: Step) -> Any:
+    if step.kind == "undoable":
+        return await saga.call(do, ctx.workflow_id, f"undoable {number}", undo=partial(do, what=f"undo {number}"))
     if step.kind in CALLS:
         return await ctx.call(do_in_turn if step.kind == "limited" else do, ctx.workflow_id, f"{step.kind} {number}")
     until = start_of_tick(ctx, step.ticks)

@@ -7,6 +7,7 @@ import time
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import NamedTuple
 
 from support.releases import withdraw
@@ -85,8 +86,7 @@ async def _order(ctx: Context, plan: Plan, version: int) -> None:
     if LEDGER.release == "code that diverges" and ctx._machine.cursor.has_unmade_commands:
         await ctx.call(note, "a step without a patch")
     async with ctx.saga() as saga:
-        await ctx.call(note, "charge")
-        saga.on_rollback(note, "refund")
+        await saga.call(note, "charge", undo=partial(note, "refund"))
         await ctx.call(note, "has a compensation")
         child = ctx.start(ORDERS[version], Plan(plan.waits + 1, False, False)) if plan.has_child else None
         await ctx.first(go=ctx.receive("go"), late=ctx.sleep_until(start_of_tick(ctx, plan.waits)))

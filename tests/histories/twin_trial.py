@@ -38,6 +38,11 @@ class History:
     ending: str
 
 
+@function("twin-confirm")
+async def confirm(workflow_id: str, what: str) -> None:
+    pass
+
+
 @function("twin-undo")
 async def undo(workflow_id: str, what: str) -> None:
     CLEAN_UPS[workflow_id].add(what)
@@ -56,7 +61,7 @@ async def _book(ctx: Context, waits: list[tuple[str, int]]) -> None:
             await ctx.sleep_until(start_of_tick(ctx, tick))
         else:
             await ctx.start(child, start_of_tick(ctx, tick))
-        saga.on_rollback(undo, ctx.workflow_id, f"{kind} {tick}")
+        await saga.call(confirm, ctx.workflow_id, f"{kind} {tick}", undo=undo)
 
     async with ctx.saga() as saga:
         await asyncio.gather(*(wait_for(*wait) for wait in waits), ctx.receive("never"))
@@ -112,6 +117,7 @@ class TwinTrial:
                 store.call(partial(act, tick))
         next(store.settling())
         self._replace_code("good", kills=self._random.random() < 0.7)
+        store.next_tick()  # a step that never began is undone after five seconds
         for _ in store.settling():
             store.call(self._find_unfinished)
             if not self._unfinished:

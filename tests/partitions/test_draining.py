@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from contextlib import asynccontextmanager
+from functools import partial
 
 import pytest
 from support import skip_marks
@@ -167,8 +168,7 @@ async def test_postponed_call_leaves_its_place_in_a_limit_to_another_partition()
 async def test_new_owner_does_not_undo_a_step_that_still_works_on_the_old_one():
     async def pay(ctx):
         async with ctx.saga() as saga:
-            saga.on_rollback(once, "refund")
-            await ctx.call(plain, "charge", 20, clean_up_s=3, timeout=1)
+            await saga.call(plain, "charge", 20, clean_up_s=3, timeout=1, undo=partial(once, "refund", 0, 0))
 
     async with running(lambda ctx: asyncio.gather(pay(ctx), return_exceptions=True)) as cluster:
         await move(cluster)

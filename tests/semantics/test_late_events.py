@@ -68,10 +68,12 @@ async def races(ctx: Context) -> str:
 
 @workflow("late-refunds")
 async def refunds(ctx: Context) -> None:
-    async with ctx.saga() as saga:
-        await ctx.receive("paid")
-        saga.on_rollback(do_once, "refund")
+    await ctx.receive("paid")
+    try:
         await ctx.call(do, "ship")
+    except asyncio.CancelledError:
+        await ctx.call(do_once, "refund")
+        raise
 
 
 async def fill(node: NodeRuntime) -> Any:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 
 import pytest
-from support.memory_nodes import asynchronous, open_node, until
+from support.memory_nodes import asynchronous, in_virtual_time, open_node, until
 
 from durable import Context, Status, WorkflowCancelled, WorkflowFailed, function, workflow
 from durable.testing import crash_everywhere
@@ -31,8 +32,7 @@ async def confirm(who: str) -> None:
 async def book(ctx: Context, who: str) -> str:
     async with ctx.saga() as steps:
         for part in ("room", "seat"):
-            await ctx.call(note, f"{part} {who}")
-            steps.on_rollback(note, f"no {part} {who}")
+            await steps.call(note, f"{part} {who}", undo=partial(note, f"no {part} {who}"))
         await ctx.call(confirm, who)
     return who
 
@@ -106,8 +106,8 @@ async def test_a_cancel_in_the_middle_of_a_rollback_stops_no_compensation() -> N
     @workflow("left-rollback")
     async def flow(ctx: Context) -> None:
         async with ctx.saga() as steps:
-            steps.on_rollback(note, "undone last")
-            steps.on_rollback(slow, "undone slowly")
+            await steps.call(confirm, "first", undo=partial(note, "undone last"))
+            await steps.call(confirm, "second", undo=partial(slow, "undone slowly"))
             raise ValueError("roll back")
 
     async with await open_node() as runtime:
@@ -118,10 +118,10 @@ async def test_a_cancel_in_the_middle_of_a_rollback_stops_no_compensation() -> N
         with pytest.raises(WorkflowCancelled):
             await handle.result(timeout=5)
         assert await handle.status() is Status.CANCELLED
-    assert NOTED == ["begin undone slowly", "undone slowly", "undone last"]
+    assert NOTED[2:] == ["begin undone slowly", "undone slowly", "undone last"]
 
 
-@asynchronous
+@in_virtual_time
 async def test_timeout_during_a_rollback_is_raised_after_all_compensations_have_run() -> None:
     NOTED.clear()
 
@@ -129,8 +129,8 @@ async def test_timeout_during_a_rollback_is_raised_after_all_compensations_have_
     async def flow(ctx: Context) -> str:
         try:
             async with asyncio.timeout(0.2), ctx.saga() as steps:
-                steps.on_rollback(note, "undone last")
-                steps.on_rollback(slow, "undone slowly")
+                await steps.call(confirm, "first", undo=partial(note, "undone last"))
+                await steps.call(confirm, "second", undo=partial(slow, "undone slowly"))
                 raise ValueError("roll back")
         except TimeoutError:
             return "too late"
@@ -142,7 +142,7 @@ async def test_timeout_during_a_rollback_is_raised_after_all_compensations_have_
 
     async with await open_node() as runtime:
         assert await (await runtime.submit(flow)).result(timeout=5) == "too late"
-    assert NOTED == ["undone slowly", "undone last"]
+    assert NOTED[2:] == ["undone slowly", "undone last"]
 
 
 @asynchronous

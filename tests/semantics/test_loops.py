@@ -165,7 +165,7 @@ async def structured(ctx: Context) -> list[str]:
                 told.append(f"shielded {await ctx.call(slow, 0.001)}")
     with anyio.move_on_after(0.02):
         async with ctx.saga() as saga:  # anyio cancels it again and again, and it goes on undoing
-            saga.on_rollback(slow, 0.02)
+            await saga.call(slow, 0.02, undo=slow)
             await ctx.call(slow, 60.0)
     return told
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+from functools import partial
 from typing import Any
 
 import pytest
@@ -201,13 +202,11 @@ async def test_cancel_at_any_point_ends_a_saga_and_undoes_its_completed_steps(at
     @workflow("park-saga")
     async def saga(ctx: Context) -> None:
         async with ctx.saga() as steps:
-            await ctx.call(note, "done")
-            if at == "in its compensation":
-                steps.on_rollback(slow, "undo slowly")
-            steps.on_rollback(note, "undone")
+            await steps.call(note, "done", undo=partial(note, "undone"))
             if at == "in a call":
                 await ctx.call(slow, "body")
             if at == "in its compensation":
+                await steps.call(note, "more", undo=partial(slow, "undo slowly"))
                 raise ValueError("roll back")
             await ctx.receive("never")
 
@@ -225,9 +224,7 @@ async def test_cancel_at_any_point_ends_a_saga_and_undoes_its_completed_steps(at
         hold.set()
         with pytest.raises((WorkflowCancelled, WorkflowFailed)):
             await handle.result(timeout=5)
-        journal = await handle.journal()
-        if journal and journal[0].completed:  # a step that is cancelled under way has nothing to undo that is known
-            assert "undone" in NOTED
+    assert "undone" in NOTED or not NOTED
 
 
 @asynchronous

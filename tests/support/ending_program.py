@@ -68,8 +68,7 @@ async def refund(order: str) -> None:
 @durable.workflow
 async def cake(ctx: Context, order: str) -> list[str]:
     async with ctx.saga() as saga:
-        saga.on_rollback(refund, order)
-        return list(await asyncio.gather(payment(ctx, order), ctx.call(bake, order)))
+        return list(await asyncio.gather(payment(ctx, order), saga.call(bake, order, undo=refund)))
 
 
 async def payment(ctx: Context, order: str) -> str:

@@ -149,7 +149,7 @@ async def _combine(ctx: Context, kind: str, runs: list[Any]) -> Any:
                 results = []
                 for run in runs:
                     results.append(await run)
-                    saga.on_rollback(body, len(results))
+                    await saga.call(body, len(results), undo=body)
                 raise_now = ctx.random.random() < 0.3
                 if raise_now:
                     raise ValueError("undo")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import pytest
@@ -57,9 +58,8 @@ async def family(ctx: Context, children: list[list[str]]) -> list[list[str]]:
 
 @workflow("steered-saga")
 async def saga(ctx: Context) -> str:
-    async with ctx.saga() as undo:
-        await ctx.call(step, "charge")
-        undo.on_rollback(step, "refund")
+    async with ctx.saga() as order:
+        await order.call(step, "charge", undo=partial(step, "refund"))
         return await ctx.call(step, "ship")
 
 

@@ -10,6 +10,7 @@ import asyncio
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Any
 
 import durable
@@ -134,9 +135,7 @@ async def saga_fails_late(ctx: Context, n: int) -> list[str]:
     try:
         async with ctx.saga() as saga:
             for step in ("flight", "hotel", "car"):
-                booked = await ctx.call(note, step)
-                saga.on_rollback(note, f"undo {booked}")
-                undone.append(booked)
+                undone.append(await saga.call(note, step, undo=partial(note, f"undo {step.upper()}")))
             await ctx.call(refuse, "payment")
     except ValueError as error:
         undone.append(str(error))
@@ -146,8 +145,7 @@ async def saga_fails_late(ctx: Context, n: int) -> list[str]:
 @durable.workflow("shape-saga-cancelled")
 async def saga_cancelled(ctx: Context, n: int) -> str:
     async with ctx.saga() as saga:
-        booked = await ctx.call(note, "flight")
-        saga.on_rollback(note, f"undo {booked}")
+        await saga.call(note, "flight", undo=partial(note, "undo FLIGHT"))
         await ctx.sleep(timedelta(days=1))
     return "never"
 

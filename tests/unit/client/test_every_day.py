@@ -8,6 +8,7 @@ import math
 import tarfile
 from contextlib import nullcontext
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -187,9 +188,8 @@ def test_invalid_keep_duration_is_refused(wrong: Any) -> None:
 @durable.workflow("every-day-buggy-saga")
 async def buggy_saga(ctx: durable.Context, then: str) -> None:
     try:
-        async with ctx.saga() as undo:
-            await ctx.call(step, "charge")
-            undo.on_rollback(step_once, "refund")
+        async with ctx.saga() as order:
+            await order.call(step, "charge", undo=partial(step_once, "refund"))
             raise KeyError("a bug")
     except KeyError:
         if then == "raises":

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import Any
 
 import pytest
@@ -46,8 +47,7 @@ def deploy(*versions: int, **settings: Any) -> None:
             if version < 0:
                 await ctx.sleep(1)
             async with ctx.saga() as saga:
-                await ctx.call(do, "charge")
-                saga.on_rollback(do, "refund")
+                await saga.call(do, "charge", undo=partial(do, "refund"))
                 while await ctx.receive("go") == "ship":
                     await ctx.call(do, f"ship {version}")
             return version
@@ -161,7 +161,7 @@ async def test_execution_never_runs_on_a_lower_version_than_its_own(limit: Any, 
         await node._desk.ask(Submit(ORDER, 2, b"null", "new"))  # from a client that has the new release
         await retried.retry()
         await restarted.retry(from_start=True)
-        fork = await waiting.fork(1)
+        fork = await waiting.fork(1, force=True)
         await asyncio.sleep(HOUR)
         handles = [node.handle(one.workflow_id) for one in await node.list(workflow=ORDER)]
         for handle in handles:
@@ -462,10 +462,12 @@ async def test_the_cancel_of_a_later_run_waits_for_the_code_although_that_run_ha
 
 
 async def prepaid_order(ctx: Context) -> None:
-    async with ctx.saga() as saga:
-        await ctx.receive("paid")
-        saga.on_rollback(do, "refund")
+    await ctx.receive("paid")
+    try:
         await ctx.receive("in stock")
+    except asyncio.CancelledError:
+        await ctx.call(do, "refund")
+        raise
 
 
 @pytest.mark.parametrize("has_begun", [True, False])

@@ -321,6 +321,11 @@ async def test_a_message_that_its_run_left_unread_does_not_shift_later_answers(e
         assert (await node.totals()).all == (keep is None)
 
 
+@durable.function("reuse-prepare")
+async def prepare() -> None:
+    pass
+
+
 @durable.function("reuse-undo", retry=durable.RetryPolicy(max_attempts=2, initial_delay=60, jitter=0))
 async def undo() -> None:
     if durable.current_call().attempt == 1:
@@ -330,7 +335,7 @@ async def undo() -> None:
 @durable.workflow("reuse-build")
 async def build(ctx: Context, commit: str) -> str:
     async with ctx.saga() as saga:
-        saga.on_rollback(undo)
+        await saga.call(prepare, undo=undo)
         await ctx.sleep(10)
         if commit == "broken":
             raise ValueError(commit)
