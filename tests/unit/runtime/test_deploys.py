@@ -160,7 +160,7 @@ async def test_execution_never_runs_on_a_lower_version_than_its_own(limit: Any, 
         deploy(1, limit=limit)
         await node._desk.ask(Submit(ORDER, 2, b"null", "new"))  # from a client that has the new release
         await retried.retry()
-        await restarted.retry(from_start=True)
+        await restarted.retry(from_start=True, force=True)
         fork = await waiting.fork(1, force=True)
         await asyncio.sleep(HOUR)
         handles = [node.handle(one.workflow_id) for one in await node.list(workflow=ORDER)]
