@@ -118,7 +118,7 @@ async def order(ctx: durable.Context, plan: tuple[list[str], str, float]) -> Non
         elif trouble == "race":
             for kind in kinds:
                 if kind == "child" or (await ctx.first(step=take_step(kind), late=ctx.sleep(after_s / 8))).name == "late":
-                    await take_step(kind)  # the loser is undone first, so one booking stands
+                    await take_step(kind)  # it waits for the compensation that it shares with the loser, so one booking stands
         elif trouble == "last step":
             await take_steps(kinds)
             await take_steps(["cancelling"])
