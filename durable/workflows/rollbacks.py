@@ -63,12 +63,12 @@ class RunHistory:
         self.failed_compensations = sagas.unfinished_compensations - machine.pending_operations.keys()
         self.has_unfinished_rollback = bool(sagas.unfinished_compensations or machine.rollbacks_under_way)
 
-    def check(self, at: int, repair: str) -> None:
+    def check(self, at: int, repair: str, override: str = "force=True") -> None:
         """Raise `WorkflowError` if the run must not be done again from command ``at`` on. ``repair`` is such as "forked at 2"."""
         if objection := self._objection(at):
             raise WorkflowError(
                 f"{self._workflow_id!r} cannot be {repair}, and nothing was changed. {objection} If you have checked that it does "
-                "no harm, add force=True, or --force to `durable retry ID`."
+                f"no harm, add {override}."
             )
 
     def _objection(self, at: int) -> str:

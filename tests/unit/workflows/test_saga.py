@@ -316,6 +316,24 @@ async def test_compensation_outlasts_an_outage_but_not_a_bug(error, options, out
 
 
 @in_virtual_time
+async def test_failed_compensation_is_named_with_its_error_even_if_the_code_goes_on(caplog):
+    @function("saga-broken")
+    async def broken() -> None:
+        raise KeyError("booking")
+
+    async def block(ctx, _):
+        try:
+            async with ctx.saga() as saga:
+                await saga.call(book, "car", 0, True, undo=broken)
+        except SagaRollbackFailed as error:
+            EVENTS.extend(error.__notes__)
+
+    assert await ending_of(block) == "COMPLETED"
+    assert "saga-broken raised KeyError: 'booking'" in EVENTS[-1]
+    assert "the compensation saga-broken has given up with KeyError" in caplog.text
+
+
+@in_virtual_time
 async def test_saga_rolls_back_if_the_compensation_of_an_abandoned_step_gives_up():
     @function("saga-broken")
     async def broken() -> None:
