@@ -153,10 +153,11 @@ async def test_result_that_is_read_after_a_gather_has_timed_out_stands():
     assert EVENTS[2:] == ["release b at 1", "c at 8", "release c at 8"]
 
 
+@pytest.mark.parametrize("return_exceptions", [False, True])
 @in_virtual_time
-async def test_gather_that_has_timed_out_may_be_tried_again():
+async def test_gather_that_has_timed_out_may_be_tried_again(return_exceptions):
     async def block(ctx, saga):
-        await give_up(asyncio.gather(*book_three(saga)))
+        await give_up(asyncio.gather(*book_three(saga), return_exceptions=return_exceptions))
         await asyncio.gather(*book_three(saga))
 
     assert await ending_of(block) == "COMPLETED"
