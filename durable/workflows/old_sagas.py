@@ -16,7 +16,8 @@ import inspect
 import logging
 import sys
 from collections.abc import Set
-from types import FrameType, FunctionType
+from itertools import pairwise
+from types import CodeType, FrameType, FunctionType
 from typing import TYPE_CHECKING, Any
 
 from durable.errors import ReplayError
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("durable")
 UNDO_ALONE = "(undo alone)"
-"""The patch with which an older run records that it undoes the steps that it abandons."""
+"""The PATCH with which an older run records that it undoes an abandoned step. Its input is the step's sequence number."""
 _METHOD = "on_rollback"
 
 
@@ -46,8 +47,8 @@ class OldSagas:
         """The plain calls and children after which `Saga.on_rollback` may come."""
         self._first_setback_at: int | None = None
         """How many commands there were at the first rollback or abandoned call. Up to there, `Saga.call` fits the journal."""
-        self._undoes_alone: bool | None = None
-        """See `undoes_alone`; None until the code has abandoned a step."""
+        self._recorded_undos: set[int] | None = None
+        """The steps that have an `UNDO_ALONE` in the replayed journal; None until that is needed."""
 
     def add_work(self, operation: Operation[Any], sagas: tuple[SagaScope, ...]) -> None:
         """Note a plain call or child, before it is recorded. Its task has entered ``sagas``, and some may have ended."""
@@ -57,6 +58,8 @@ class OldSagas:
             if saga.listed_names and not undoes_own_step and sys.exception() is None:
                 self._listing_sagas.setdefault(number, []).append(saga)
         block_frames = [saga.frame for saga in sagas if saga.frame is not None and not saga.has_failed]
+        if operation.machine.start.has_strict_sagas:  # a new run does not take the old branch of a patch
+            block_frames = [frame for frame in block_frames if "patched" not in frame.f_code.co_names]
         if block_frames and _may_reach_on_rollback(block_frames):
             self._exposed[number] = operation
             if number >= len(operation.machine.cursor.recorded_commands):
@@ -83,13 +86,14 @@ class OldSagas:
                 problem = "has no result, so its saga undoes it only if on_rollback came before it"
                 log.warning("%s (entry %d) of execution %r %s", operation.name, number, machine.workflow_id, problem)
 
-    def undoes_alone(self, machine: WorkflowMachine) -> bool:
-        """Whether the run undoes the steps that it abandons. An older run does, unless it has already gone on from such a step."""
-        if self._undoes_alone is None:
-            later_commands = machine.cursor.recorded_commands[machine.cursor.commands_made :]
-            has_patch = any(command.entry_type is EntryType.PATCH and command.name == UNDO_ALONE for command in later_commands)
-            self._undoes_alone = machine.start.has_strict_sagas or has_patch or not later_commands
-        return self._undoes_alone
+    def undoes_alone(self, machine: WorkflowMachine, number: int) -> bool:
+        """Whether the run undoes a step that it abandons now. It does, unless an older release has already gone on from here."""
+        if machine.start.has_strict_sagas or not machine.cursor.has_unmade_commands:
+            return True
+        if self._recorded_undos is None:
+            patches = (command for command in machine.cursor.recorded_commands if command.entry_type is EntryType.PATCH)
+            self._recorded_undos = {int(patch.input_json) for patch in patches if patch.name == UNDO_ALONE}
+        return number in self._recorded_undos
 
 
 def stop_if_new(machine: WorkflowMachine) -> None:
@@ -111,7 +115,7 @@ def _may_reach_on_rollback(block_frames: list[FrameType]) -> bool:
     """In the functions with the sagas' blocks, only the lines from here on count. Their helpers may be called again."""
     frame: FrameType | None = sys._getframe(1)
     while frame is not None and frame not in block_frames and frame.f_code is not WorkflowLoop.drain.__code__:
-        if _METHOD in frame.f_code.co_names:
+        if _calls_on_rollback(frame.f_code):
             return True
         frame = frame.f_back
     return any(_last_line_that_registers(frame) >= frame.f_lineno for frame in block_frames)
@@ -119,7 +123,9 @@ def _may_reach_on_rollback(block_frames: list[FrameType]) -> bool:
 
 def _last_line_that_registers(frame: FrameType) -> int:
     """Return where the last call of `Saga.on_rollback` ends, or that of a plain function which calls it; 0 if there is none."""
-    names = {name for name in frame.f_code.co_names if name == _METHOD or _is_registering_helper(frame.f_globals.get(name))}
+    names = {name for name in frame.f_code.co_names if _is_registering_helper(frame.f_globals.get(name))}
+    if _calls_on_rollback(frame.f_code):
+        names.add(_METHOD)
     if not names:
         return 0
     positions = [(instruction.argval, instruction.positions) for instruction in dis.get_instructions(frame.f_code)]
@@ -129,4 +135,12 @@ def _last_line_that_registers(frame: FrameType) -> int:
 
 def _is_registering_helper(value: Any) -> bool:
     """An async helper needs no search: it takes the step itself, and then has a frame of its own."""
-    return type(value) is FunctionType and _METHOD in value.__code__.co_names and not inspect.iscoroutinefunction(value)
+    return type(value) is FunctionType and _calls_on_rollback(value.__code__) and not inspect.iscoroutinefunction(value)
+
+
+def _calls_on_rollback(code: CodeType) -> bool:
+    """A function of that name, or an attribute of a module, is the author's own."""
+    return _METHOD in code.co_names and any(
+        instruction.argval == _METHOD and instruction.opname in ("LOAD_METHOD", "LOAD_ATTR") and previous.opname != "LOAD_GLOBAL"
+        for previous, instruction in pairwise(dis.get_instructions(code))
+    )

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import defaultdict
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import asynccontextmanager, nullcontext, suppress
 
 import pytest
 from support.deployments import KINDS, deployed
@@ -10,10 +10,12 @@ from support.memory_nodes import in_virtual_time
 
 import durable
 from durable import Context, RetryPolicy, Status, WorkflowError, WorkflowFailed
+from durable.client.requests import JournalOf
 from durable.storage import InMemoryStore
 from durable.testing import check_replay
 from durable.testing.lives import MortalLog, Witness
 from durable.workflows.registry import REGISTRY
+from durable.workflows.rollbacks import RunHistory
 
 EVENTS: list[str] = []
 BROKEN: set[str] = set()
@@ -520,3 +522,27 @@ def test_client_is_refused_and_then_finishes_the_rollback(kind, tmp_path):
             handle.fork(2)
         BROKEN.clear()
         handle.fork(2, force=True).result(60)
+
+
+@in_virtual_time
+async def test_replay_inside_an_except_block_finds_the_failed_compensation():
+    @durable.workflow("mend-late-branch")
+    async def late_branch(ctx: Context, way: str) -> None:
+        async def branch() -> None:
+            await ctx.sleep(5)
+            async with ctx.saga() as inner_saga:
+                await inner_saga.call(do, "gift", undo=undo)
+
+        with suppress(durable.SagaRollbackFailed):
+            async with ctx.saga() as saga:
+                await saga.call(do, "card", undo=undo)
+                await asyncio.gather(branch(), ctx.call(do, "ship"))
+        await ctx.call(do, "alert")
+
+    SECONDS["undo card"] = 20
+    async with after_outage("ship", "undo card", workflow=late_branch) as (_, handle):
+        rows, _ = await handle._client._desk.ask(JournalOf(handle.workflow_id))
+    try:
+        raise LookupError("a retry was refused")
+    except LookupError:
+        assert RunHistory(handle.workflow_id, rows, Status.COMPLETED, None, 1000).failed_compensations

@@ -209,3 +209,50 @@ async def test_run_goes_on_where_an_older_worker_has_left_an_abandoned_step(body
     await handle.result()
     assert EVENTS == ["book car", "book van"]
     await node.close()
+
+
+@in_virtual_time
+async def test_old_run_undoes_a_later_step_although_it_has_left_an_earlier_one():
+    async def there_and_back(ctx) -> None:
+        await race_at_the_end(ctx)
+        await race_at_the_end(ctx)
+
+    store = InMemoryStore.open()
+    with worker_of_0_12():
+        node, _ = await submit(store, there_and_back, is_old=True)
+        await asyncio.sleep(60)
+    for _ in range(2):
+        node, handle = await deploy(store, node, there_and_back)
+        await handle.send("go")
+        await asyncio.sleep(60)
+    await handle.result()
+    assert EVENTS == ["book car", "book van", "book car", "release car", "book van"]
+    await node.close()
+
+
+on_rollback = release
+
+
+async def with_own_name(ctx) -> None:
+    async with ctx.saga() as saga:
+        await ctx.call(book, "quote")
+        await saga.call(book, "car", undo=on_rollback)
+
+
+async def with_patch(ctx) -> None:
+    async with ctx.saga() as saga:
+        await ctx.call(book, "quote")
+        if ctx.patched("pairs"):
+            await saga.call(book, "car", undo=release)
+        else:
+            await ctx.call(book, "car")
+            saga.on_rollback(release, "car")
+
+
+@pytest.mark.parametrize("body", [with_own_name, with_patch])
+@in_virtual_time
+async def test_new_run_goes_on_if_it_cannot_reach_on_rollback(body):
+    node, handle = await submit(InMemoryStore.open(), body, is_old=False)
+    await handle.result()
+    assert EVENTS == ["book quote", "book car"]
+    await node.close()
