@@ -6,7 +6,7 @@ import asyncio
 from functools import partial
 
 import pytest
-from support.memory_nodes import asynchronous, in_virtual_time, open_node, until
+from support.memory_nodes import asynchronous, open_node, until
 
 from durable import Context, Status, WorkflowCancelled, WorkflowFailed, function, workflow
 from durable.testing import crash_everywhere
@@ -121,16 +121,17 @@ async def test_a_cancel_in_the_middle_of_a_rollback_stops_no_compensation() -> N
     assert NOTED[2:] == ["begin undone slowly", "undone slowly", "undone last"]
 
 
-@in_virtual_time
+@asynchronous
 async def test_timeout_during_a_rollback_is_raised_after_all_compensations_have_run() -> None:
     NOTED.clear()
 
     @workflow("left-timeout")
     async def flow(ctx: Context) -> str:
         try:
-            async with asyncio.timeout(0.2), ctx.saga() as steps:
+            async with asyncio.timeout(None) as limit, ctx.saga() as steps:
                 await steps.call(confirm, "first", undo=partial(note, "undone last"))
                 await steps.call(confirm, "second", undo=partial(slow, "undone slowly"))
+                limit.reschedule(asyncio.get_running_loop().time() + 0.2)
                 raise ValueError("roll back")
         except TimeoutError:
             return "too late"
@@ -141,7 +142,7 @@ async def test_timeout_during_a_rollback_is_raised_after_all_compensations_have_
         NOTED.append(what)
 
     async with await open_node() as runtime:
-        assert await (await runtime.submit(flow)).result(timeout=5) == "too late"
+        assert await (await runtime.submit(flow)).result(timeout=60) == "too late"
     assert NOTED[2:] == ["undone slowly", "undone last"]
 
 
