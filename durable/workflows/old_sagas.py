@@ -4,7 +4,7 @@
 undone. So a run *stops*, as DIVERGED, until its code is changed to `Saga.call`:
 
 - a new run stops before it makes such a call, or at `Saga.on_rollback` itself;
-- an older run goes on, and stops only when it is about to go on without the result of such a call.
+- an older run stops only when it is about to continue without the result of such a call.
 
 Only the source says whether `Saga.on_rollback` comes after a call. That is a guess, and it errs towards stopping.
 """
@@ -36,7 +36,7 @@ _METHOD = "on_rollback"
 
 
 class OldSagas:
-    """What one run needs for that. Operations are given by their sequence numbers."""
+    """The state of these checks for one run. Operations are given by their sequence numbers."""
 
     def __init__(self) -> None:
         self.kept_open: set[int] = set()

@@ -1,4 +1,4 @@
-"""What the sagas of a finished run have done and undone, so that a retry or a fork does not contradict it.
+"""Finds the steps that a finished run has taken and undone, so that a retry or a fork does not contradict them.
 
 Only a replay tells a saga's step or compensation from another call. If no code here fits the journal, `RunHistory` reads the rows
 instead, and objects wherever they suggest a saga's work.
