@@ -136,8 +136,9 @@ async def test_commit_that_waits_for_its_retry_is_undone_if_a_sibling_fails_in_a
         bank.let_commit()
         await until(bank.amounts)
         await handle.pause()
+        execution = node._engine.live["order"]  # it leaves that table once it is paused and runs nothing
         gate.open()
-        await until(lambda: not node._engine.live["order"].running_calls)
+        await until(lambda: not execution.running_calls)
         await handle.resume()
         with pytest.raises(durable.WorkflowFailed, match="sold out"):
             await handle
