@@ -359,7 +359,9 @@ class PostOffice:
                 envelope.module,
                 trace=envelope.trace,
             )
-            start = replace(start, is_saga_step=envelope.is_saga_step, is_detached=envelope.is_detached)
+            start = replace(
+                start, is_saga_step=envelope.is_saga_step, is_detached=envelope.is_detached, keeps_decimals=envelope.keeps_decimals
+            )
             execution = creation.create(engine, start, child_id, is_unused=not was_purged)
             if envelope.is_cancelled:
                 engine.answer(execution, Answer(CANCEL, on_recorded=lambda: None))

@@ -4,6 +4,7 @@ import asyncio
 import json
 import sys
 from datetime import UTC, datetime
+from decimal import Decimal
 
 import msgspec
 import pydantic
@@ -113,13 +114,54 @@ async def backfill_and_cancel(name):
     return len(cancelled), len(await client.list(workflow=echo.name))
 
 
+async def quote():
+    return {"price": Decimal(12), "key": durable.current_call().idempotency_key}
+
+
+async def buy(ctx, runs_left):
+    """Return the price as the code has got it, in each run and from a child."""
+    ctx.state["prices"] = [*ctx.state.get("prices", []), (await ctx.call("quote"))["price"], Decimal(12)]
+    if runs_left == 2:
+        await ctx.receive("go")
+        ctx.continue_as_new(1)
+    from_child = await ctx.start("buy", 0) if runs_left else []
+    return [*map(repr, ctx.state["prices"]), *from_child]
+
+
+async def pay(ctx):
+    return (await ctx.call("routed-quote"))["key"]
+
+
+if "--with-shop" in sys.argv:
+    durable.function(quote)
+    durable.function("routed-quote", on="bank")(quote)
+    durable.workflow(buy)
+    durable.workflow(pay)
+
+
+async def submit(name, workflow_id, entry_count):
+    """Start an execution of the shop, and wait until its journal has so many entries."""
+    handle = await client.submit(name, *[2] * (name == "buy"), workflow_id=workflow_id)
+    while len(await handle.journal()) < int(entry_count):
+        await asyncio.sleep(0.02)
+
+
+async def go(workflow_id):
+    await client.handle(workflow_id).send("go")
+    return await client.handle(workflow_id).result(timeout=120)
+
+
+async def status(workflow_id):
+    return (await client.handle(workflow_id).status()).value
+
+
 def opened(kind, where, *more):
     if kind == "node":
         from durable.cluster import ClusterConfig, ClusterNode
 
         config = ClusterConfig(more[0], more[1], seed_nodes=more[2:], gossip_interval=0.5, rpc_timeout=90)
         return ClusterNode(config, durable.NodeStorage.make(durable.storage.open_store(where)))
-    return getattr(durable, kind)(where)
+    return getattr(durable, kind)(where, durable.NodeConfig(serves=["bank"] if "--bank" in more else []))
 
 
 async def main():

@@ -12,6 +12,7 @@ its way to a model, each zone carries a *tag*, which differs in each process and
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from datetime import UTC, datetime, time, timedelta, timezone, tzinfo
 from typing import Any
 
@@ -58,14 +59,14 @@ def to_json_form(moment: datetime | time) -> msgspec.Raw:
     return msgspec.Raw(f'"{moment.isoformat()}'.encode() + MARK + f'{_zone_name(moment.tzinfo) or ""}]"'.encode())
 
 
-def with_zoned_keys(json_form: dict[Any, Any]) -> msgspec.Raw:
+def with_zoned_keys(json_form: dict[Any, Any], encode: Callable[[Any], bytes]) -> msgspec.Raw:
     """Return the JSON of a mapping that has dates or times among its keys, each with its zone."""
     encoded_pairs = []
     for key, item in json_form.items():
         if isinstance(key, datetime | time) and not is_plain(key):
-            encoded_pairs.append(b"%b:%b" % (bytes(to_json_form(key)), msgspec.json.encode(item)))
+            encoded_pairs.append(b"%b:%b" % (bytes(to_json_form(key)), encode(item)))
         else:
-            encoded_pairs.append(msgspec.json.encode({key: item})[1:-1])  # without the braces
+            encoded_pairs.append(encode({key: item})[1:-1])  # without the braces
     return msgspec.Raw(b"{%b}" % b",".join(encoded_pairs))
 
 

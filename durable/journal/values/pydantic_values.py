@@ -12,6 +12,7 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import datetime, time
+from decimal import Decimal
 from typing import Any
 
 from durable.journal.values import datetimes, sets
@@ -117,7 +118,7 @@ def to_json_form(value: Any, dump_options: dict[str, bool], *, sorts_inner_sets:
 
 
 def _sort_sets_and_add_zones(json_dump: Any, python_dump: Any, sorts_inner_sets: bool) -> Any:
-    """Return what pydantic wrote, with sets sorted, and dates and times with their zones."""
+    """Return what pydantic wrote, with sets sorted, dates and times with their zones, and decimals that can be marked."""
     if isinstance(python_dump, set | frozenset) and isinstance(json_dump, list):
         return sets.sorted_members(_sort_within_members(json_dump, python_dump) if sorts_inner_sets else json_dump)
     if isinstance(python_dump, deque) and sorts_inner_sets:
@@ -126,7 +127,7 @@ def _sort_sets_and_add_zones(json_dump: Any, python_dump: Any, sorts_inner_sets:
         return datetimes.to_json_form(python_dump)
     if isinstance(python_dump, dict) and isinstance(json_dump, dict) and len(python_dump) == len(json_dump):
         return {
-            json_key: _sort_sets_and_add_zones(json_item, python_dump[python_key], sorts_inner_sets)
+            _as_decimal(json_key, python_key): _sort_sets_and_add_zones(json_item, python_dump[python_key], sorts_inner_sets)
             for (json_key, json_item), python_key in zip(json_dump.items(), python_dump, strict=True)
         }
     if isinstance(python_dump, list | tuple) and isinstance(json_dump, list) and len(python_dump) == len(json_dump):
@@ -134,7 +135,11 @@ def _sort_sets_and_add_zones(json_dump: Any, python_dump: Any, sorts_inner_sets:
             _sort_sets_and_add_zones(json_item, python_item, sorts_inner_sets)
             for json_item, python_item in zip(json_dump, python_dump, strict=True)
         ]
-    return json_dump
+    return _as_decimal(json_dump, python_dump)
+
+
+def _as_decimal(json_dump: Any, python_dump: Any) -> Any:
+    return python_dump if type(python_dump) is Decimal and json_dump == str(python_dump) else json_dump
 
 
 def _sort_inner_sets(json_dump: Any, python_dump: Any) -> Any:

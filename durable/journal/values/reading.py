@@ -29,8 +29,17 @@ from typing import Any
 
 import msgspec
 
-from durable.journal.values import datetimes, marks, optional_fields, pydantic_values, registered_types, subclasses, unset_fields
-from durable.journal.values.marks import CLASSES, FLOATS, MISSING_TIMES, MODELS, NOTES, TYPES, ZONES
+from durable.journal.values import (
+    datetimes,
+    decimals,
+    marks,
+    optional_fields,
+    pydantic_values,
+    registered_types,
+    subclasses,
+    unset_fields,
+)
+from durable.journal.values.marks import CLASSES, DECIMALS, FLOATS, MISSING_TIMES, MODELS, NOTES, TYPES, ZONES
 from durable.journal.values.plain_values import is_always_plain
 from durable.journal.values.type_introspection import (
     DICT_SUBCLASSES,
@@ -62,13 +71,15 @@ from durable.journal.values.type_introspection import (
     short_name,
     union_members,
 )
+from durable.journal.values.untyped_keys import has_untyped_part
 
 encode = msgspec.json.Encoder().encode
 UNREADABLE = (msgspec.MsgspecError, TypeError, ValueError)
 """The exceptions that reading raises for JSON that does not fit a declared type."""
+_MAPPINGS: tuple[Any, ...] = (dict, abc.Mapping, abc.MutableMapping)
 _WITH_ANY_ITEMS: dict[Any, Any] = {
     tuple: tuple[Any, ...],
-    **{cls: cls[str, Any] for cls in (dict, abc.Mapping, abc.MutableMapping)},
+    **{cls: cls[str, Any] for cls in _MAPPINGS},
     **{cls: cls[Any] for cls in (list, set, frozenset, abc.Collection, abc.Sequence, abc.MutableSequence, abc.Set)},
 }
 """What each collection means if it is declared without parameters."""
@@ -142,6 +153,8 @@ def _needs_zone_tags(hint: Any, marks_present: int) -> bool:
 
 def _unwanted_notes(hint: Any, marks_present: int) -> int:
     """Return the bits of the notes that no part of a declared type has a use for."""
+    if marks_present & DECIMALS and not has_untyped_part(hint):
+        return DECIMALS
     note_bits = marks_present & NOTES
     if not note_bits:
         return 0
@@ -212,7 +225,7 @@ def hint_for_msgspec(hint: Any, marks_present: int) -> Any:
     hint = bare_hint(hint)
     if is_alias and is_native(hint, marks_present):
         return hint
-    if is_plain_json(hint) and not marks_present & FLOATS:
+    if is_plain_json(hint) and not marks_present & (FLOATS | DECIMALS):
         return Any
     if is_alias:  # it may contain itself, so it is resolved only when a value is read
         return _custom_type(hint, lambda json_value: read_decoded(hint, json_value, marks_present))
@@ -235,7 +248,7 @@ def hint_for_msgspec(hint: Any, marks_present: int) -> Any:
         ]
     if _is_mapping(hint):
         key_hint = type_args[0]
-        if _is_native_key(key_hint) and not has_zone_tags:
+        if _is_native_key(key_hint) and not has_zone_tags and not marks_present & DECIMALS:
             msgspec_args[0] = hint_for_msgspec(key_hint, marks_present & ZONES)
         else:
             msgspec_args[0] = _custom_type(key_hint, functools.partial(_read_key, key_hint, marks_present))
@@ -284,7 +297,7 @@ def _reader_by_marks(annotation: Any, marks_present: int) -> Callable[[Any], Any
     if not marks_present & ~ZONES:
         return None
     hint = bare_hint(annotation)
-    if hint in PRIMITIVE_TYPES:
+    if hint is type(None) or (hint in PRIMITIVE_TYPES and not marks_present & DECIMALS):
         return functools.partial(_read_float, annotation) if hint is float and marks_present & FLOATS else None
     if _unwanted_notes(hint, marks_present):
         return lambda json_value: read_decoded(annotation, json_value, marks_present)
@@ -292,14 +305,16 @@ def _reader_by_marks(annotation: Any, marks_present: int) -> Callable[[Any], Any
     if marks_present & CLASSES and is_record(declared_class):
         return functools.partial(_read_record, hint, marks_present)
     if hint is Any:
-        return registered_types.read
+        return _read_untyped if marks_present & DECIMALS else registered_types.read
     if marks_present & MISSING_TIMES and _may_be_missing_time(declared_class):
         return functools.partial(_read_time_or_missing, annotation, marks_present)
     if hint is msgspec.Raw:
         return _read_raw
+    if marks_present & DECIMALS and declared_class in _MAPPINGS and not typing.get_args(hint):  # even its keys are open
+        return lambda json_value: decimals.read(_read_plain_json(dict, json_value))
     if declared_class in _WITH_ANY_ITEMS and not typing.get_args(hint):
         return lambda json_value: read_decoded(_WITH_ANY_ITEMS[declared_class], json_value, marks_present)
-    if marks_present & FLOATS and holds_class(hint, _is_float):  # it is read part by part
+    if marks_present & DECIMALS or (marks_present & FLOATS and holds_class(hint, _is_float)):  # it is read part by part
         return None
     return functools.partial(_read_plain_json, hint) if is_plain_json(hint) else None
 
@@ -356,6 +371,11 @@ def is_unknown(hint: Any) -> bool:
 
 
 # --- the parts that msgspec cannot read -------------------------------------------------------------------------------
+
+
+def _read_untyped(json_value: Any) -> Any:
+    """Read JSON that may hold both decimals and values of registered types."""
+    return registered_types.read(decimals.read(json_value))
 
 
 def _read_plain_json(hint: Any, json_value: Any) -> Any:
@@ -453,6 +473,11 @@ def _read_numpy_number(abstract_class: Any, json_value: Any) -> Any:
 
 
 def _read_key(key_hint: Any, marks_present: int, key_text: str) -> Any:
+    if key_hint is Any and key_text.startswith(marks.DECIMAL):
+        return decimals.read(key_text)
+    key_text = key_text.removeprefix(marks.DECIMAL)
+    if key_hint in (Any, str) and not marks_present & ZONES:  # the usual case, made quick
+        return key_text
     if _is_native_key(key_hint):  # msgspec reads a number from text only in a key
         [key] = read_decoded(dict[key_hint, None], {key_text: None}, marks_present & ZONES)
         return key
@@ -467,6 +492,8 @@ def _read_key(key_hint: Any, marks_present: int, key_text: str) -> Any:
 def _read_union(union: Any, marks_present: int, json_value: Any) -> Any:
     """Read a value of a union. If no name was written with it, it belongs to the one member that has this JSON."""
     members_by_name = named_members(union) or {}
+    if type(json_value) is str and Any not in union_members(union):
+        json_value = json_value.removeprefix(marks.DECIMAL)
     if type(json_value) is dict and len(json_value) == 1:
         [only_key] = json_value
         if only_key in members_by_name:
@@ -575,13 +602,13 @@ def read_pydantic(cls: Any, marks_present: int, json_value: Any) -> Any:
         return pydantic_values.from_python(cls, _read_model_fields(cls, marks_present, json_value[class_name]))
     data = encode(json_value)
     remaining_marks = marks.present_in(data) if marks_present & ~ZONES else 0
-    if remaining_marks & ~ZONES:  # it was written as another type, such as a dict
+    if remaining_marks & ~ZONES:  # it has an open field, or was written as another type, such as a dict
         data = marks.remove_notes(NOTES, data)
         json_value = msgspec.json.decode(data)
-        if remaining_marks & TYPES:
+        if remaining_marks & (TYPES | DECIMALS):
             if marks_present & ZONES:
                 json_value = datetimes.read_tagged(json_value)
-            return pydantic_values.from_python(cls, registered_types.read(json_value))
+            return pydantic_values.from_python(cls, _read_untyped(json_value))
     if marks_present & ZONES and datetimes.has_tags(data):
         return pydantic_values.from_python(cls, datetimes.read_tagged(json_value))
     return pydantic_values.from_json(cls, data)

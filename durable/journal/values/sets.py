@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from datetime import datetime, timedelta
 from numbers import Number
 from typing import Any
@@ -12,7 +13,7 @@ import msgspec
 from durable.journal.values import marks
 
 
-def sorted_members(member_forms: list[Any]) -> list[Any]:
+def sorted_members(member_forms: list[Any], encode: Callable[[Any], bytes] = msgspec.json.encode) -> list[Any]:
     """Sort the forms of the members of a set: text and numbers as Python does, and others by what replay compares of their JSON.
 
     >>> sorted_members([10, 9]), msgspec.json.encode(sorted_members([10, 9, None]))
@@ -21,7 +22,7 @@ def sorted_members(member_forms: list[Any]) -> list[Any]:
     form_classes = {type(form) for form in member_forms}
     if len(form_classes) <= 1 and form_classes <= {int, str, float, bytes}:
         return sorted(member_forms)
-    encoded_members = sorted(map(msgspec.json.encode, member_forms), key=_stored_without_notes)
+    encoded_members = sorted(map(encode, member_forms), key=_stored_without_notes)
     return [msgspec.Raw(data) for data in encoded_members]
 
 

@@ -29,7 +29,13 @@ _replace_marks = re.compile(
 
 def searchable(json_text: str) -> str:
     """Return recorded JSON without the words that the encoding has added to it. The result is only text to search."""
-    return _replace_marks("", json_text).replace(datetimes.MARK.decode(), "[") if "\\u00" in json_text else json_text
+    if "\\u00" not in json_text:
+        return json_text
+    return _replace_marks("", _without_decimals(json_text)).replace(datetimes.MARK.decode(), "[")
+
+
+def _without_decimals(json_text: str) -> str:
+    return marks.without_decimals(json_text.encode()).decode() if "\\u00" in json_text else json_text
 
 
 def summarized(json_text: str) -> str:
@@ -38,6 +44,7 @@ def summarized(json_text: str) -> str:
     >>> summarized(r'[{"\u0024durable.type":"numpy.ndarray","\u0024durable.summary":["2x3 float64"],"value":null},1.50]')
     '["<numpy.ndarray 2x3 float64>",1.50]'
     """
+    json_text = _without_decimals(json_text)
     if "\\u0024durable." not in json_text:
         return json_text
     try:
@@ -87,7 +94,7 @@ def preview(data: bytes, length_max: int) -> str:
         summary = msgspec.json.decode(note_json)[0]
         return f"{type_name.decode()} {summary}"[:length_max]
     bytes_needed = 4 * length_max  # a character takes at most four
-    text = summarized(data.decode()) if marks.has_marks(data) else data[:bytes_needed].decode(errors="ignore")
+    text = summarized(data.decode() if marks.has_marks(data) else data[:bytes_needed].decode(errors="ignore"))
     return text if len(text) <= length_max else text[: length_max - 1] + "…"
 
 

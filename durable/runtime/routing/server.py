@@ -15,7 +15,7 @@ from durable.client.desk import Desk
 from durable.client.requests import ClaimCall, ReportCall, Request, TakeCalls, random_key
 from durable.errors import DurableError, TryAgain
 from durable.journal.codec import ANY, is_type_missing
-from durable.journal.entries import Attempt, EntryType, Failure, Start
+from durable.journal.entries import HASHED_KEYS, Attempt, EntryType, Failure, Start
 from durable.journal.retry import NO_RETRY
 from durable.journal.values import marks
 from durable.ports import Entropy
@@ -189,7 +189,8 @@ class CallServer:
 
     async def _serve(self, call: WaitingCall) -> None:
         token = random_key(self._entropy)
-        order = await self._ask_until_answered(ClaimCall(call.workflow_id, call, token, self._name, self._config.call_lease))
+        claim = ClaimCall(call.workflow_id, call, token, self._name, self._config.call_lease, HASHED_KEYS)
+        order = await self._ask_until_answered(claim)
         if order is None:  # the call no longer waits
             return
         job = _Job(order)

@@ -6,7 +6,7 @@ import datetime
 import enum
 import http
 import uuid
-from decimal import Decimal
+from datetime import date
 from typing import Any, NamedTuple, TypedDict
 
 import pytest
@@ -16,7 +16,7 @@ import durable
 from durable.journal.codec import encode_value, value_type
 from durable.journal.values import lost_classes
 
-PRICE = Decimal("4242.42")
+DAY = date(4242, 1, 1)
 
 
 class Verdict(enum.Enum):
@@ -24,7 +24,7 @@ class Verdict(enum.Enum):
 
 
 class Line(TypedDict):
-    price: Decimal
+    due: date
 
 
 class Point(NamedTuple):
@@ -33,16 +33,16 @@ class Point(NamedTuple):
 
 @dataclasses.dataclass
 class Order:
-    total: Decimal
+    placed: date
     extra: dict
 
 
 @dataclasses.dataclass
 class Restoring:
-    total: Any
+    placed: Any
 
     def __post_init__(self):
-        self.total = Decimal(self.total)
+        self.placed = date.fromisoformat(str(self.placed))
 
 
 @pytest.fixture(autouse=True)
@@ -58,33 +58,33 @@ def warnings_for(value, hint, caplog):
 
 
 @pytest.mark.parametrize(("value", "hint", "place", "remedy"), [
-    (PRICE, Any, "", "declare it as Decimal"),
-    ({"price": PRICE, "zip": "01234"}, dict, "['price']", "as a TypedDict with a type for every key, and Decimal for this one"),
-    (["violin", PRICE], list, "[1]", "as a tuple with a type for every item, and Decimal for this one"),
-    ({"key_SecretWords": PRICE, "other": None}, dict, "[...]", "as dict[str, Decimal | None]"),
-    ({"price": PRICE}, dict[str, Any] | None, "['price']", "declare what holds it as dict[str, Decimal]"),
-    ({"4242-4242": PRICE}, dict, "[...]", "as dict[str, Decimal]"),
-    ({"anna smith": PRICE}, dict, "[...]", "as dict[str, Decimal]"),
-    ([None, PRICE], list, "[1]", "as list[Decimal | None]"),
-    ({PRICE}, set, "[0]", "as set[Decimal]"),
-    ((PRICE, PRICE), Any, "[0]", "as tuple[Decimal, ...]"),
-    ((1, PRICE), tuple[int, Any], "[1]", "declare it as Decimal"),
-    (Order(PRICE, {"tip": PRICE}), Order, ".extra['tip']", "as dict[str, Decimal]"),
-    (Order(PRICE, {}), dict, ".total", "as Order"),
-    (Order(PRICE, {}), dict[str, Any], ".total", "as Order"),
-    ([{"tip": None}] * 500 + [{"tip": PRICE}], list[dict], "[500]['tip']", "as dict[str, Decimal]"),
-    ({f"column {number}": 0 for number in range(50)} | {"price": PRICE}, dict, "['price']", "Decimal for this one"),
-    ([[[[[[[PRICE]]]]]]], Any, "[0]" * 7, "as list[Decimal]"),
+    (DAY, Any, "", "declare it as date"),
+    ({"due": DAY, "zip": "01234"}, dict, "['due']", "as a TypedDict with a type for every key, and date for this one"),
+    (["violin", DAY], list, "[1]", "as a tuple with a type for every item, and date for this one"),
+    ({"key_SecretWords": DAY, "other": None}, dict, "[...]", "as dict[str, date | None]"),
+    ({"due": DAY}, dict[str, Any] | None, "['due']", "declare what holds it as dict[str, date]"),
+    ({"4242-4242": DAY}, dict, "[...]", "as dict[str, date]"),
+    ({"anna smith": DAY}, dict, "[...]", "as dict[str, date]"),
+    ([None, DAY], list, "[1]", "as list[date | None]"),
+    ({DAY}, set, "[0]", "as set[date]"),
+    ((DAY, DAY), Any, "[0]", "as tuple[date, ...]"),
+    ((1, DAY), tuple[int, Any], "[1]", "declare it as date"),
+    (Order(DAY, {"paid": DAY}), Order, ".extra['paid']", "as dict[str, date]"),
+    (Order(DAY, {}), dict, ".placed", "as Order"),
+    (Order(DAY, {}), dict[str, Any], ".placed", "as Order"),
+    ([{"paid": None}] * 500 + [{"paid": DAY}], list[dict], "[500]['paid']", "as dict[str, date]"),
+    ({f"column {number}": 0 for number in range(50)} | {"due": DAY}, dict, "['due']", "date for this one"),
+    ([[[[[[[DAY]]]]]]], Any, "[0]" * 7, "as list[date]"),
 ])  # fmt: skip
 def test_warning_has_the_place_and_the_hint_but_not_the_value(value, hint, place, remedy, caplog):
     [warning] = warnings_for(value, hint, caplog)
-    assert warning.startswith(f"load: result{place} has the class Decimal and no type hint")
+    assert warning.startswith(f"load: result{place} has the class date and no type hint")
     assert warning.endswith(f"{remedy}.")
     assert "4242" not in warning
 
 
 LOST = [
-    Verdict.FRAUD, b"text", {1}, Point(1), Order(PRICE, {}), uuid.UUID(int=7), datetime.date(2030, 1, 1), datetime.time(9),
+    Verdict.FRAUD, b"text", {1}, Point(1), Order(DAY, {}), uuid.UUID(int=7), datetime.date(2030, 1, 1), datetime.time(9),
     datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC), datetime.timedelta(1),
 ]  # fmt: skip
 
@@ -100,76 +100,76 @@ def test_advised_hint_keeps_the_class_and_ends_the_warning(value, count, caplog)
 
 
 @pytest.mark.parametrize(("value", "hint"), [
-    ({"price": PRICE}, Line), ({"price": PRICE}, dict[str, Decimal]), ((PRICE, {"a": [1.5, None]}), tuple[Decimal, dict]),
-    (Order(PRICE, {"note": "fragile"}), Order), ((1, "a"), Any), (http.HTTPStatus.OK, Any), (collections.Counter("a"), Any),
-    ({"id": uuid.UUID(int=7)}, dict[str, str]), (PRICE, Decimal | dict), (Restoring(PRICE), Restoring), ({1}, list),
+    ({"due": DAY}, Line), ({"due": DAY}, dict[str, date]), ((DAY, {"a": [1.5, None]}), tuple[date, dict]),
+    (Order(DAY, {"note": "fragile"}), Order), ((1, "a"), Any), (http.HTTPStatus.OK, Any), (collections.Counter("a"), Any),
+    ({"id": uuid.UUID(int=7)}, dict[str, str]), (DAY, date | dict), (Restoring(DAY), Restoring), ({1}, list),
 ])  # fmt: skip
 def test_value_that_loses_nothing_or_only_as_declared_gets_no_warning(value, hint, caplog):
     assert warnings_for(value, hint, caplog) == []
 
 
 def test_state_and_messages_get_no_warning_because_only_their_reader_knows_the_type(caplog):
-    encode_value({"price": PRICE}, "message")
+    encode_value({"due": DAY}, "message")
     assert not caplog.messages
 
 
 def test_class_that_first_appears_in_a_late_value_is_named(caplog):
     for _ in range(500):
-        value_type(dict).encode({"discount": None}, "load: result")
-    assert len(warnings_for({"discount": PRICE}, dict, caplog)) == 1
+        value_type(dict).encode({"shipped": None}, "load: result")
+    assert len(warnings_for({"shipped": DAY}, dict, caplog)) == 1
 
 
 def test_values_that_have_lost_nothing_are_searched_less_often_but_not_never(caplog, monkeypatch):
     monkeypatch.setattr(lost_classes, "_THEN_EVERY", 30)
-    for extra in [{}] * 20 + [{"tip": PRICE}] * 9:
-        value_type(Order).encode(Order(PRICE, extra), "load: result")
+    for extra in [{}] * 20 + [{"paid": DAY}] * 9:
+        value_type(Order).encode(Order(DAY, extra), "load: result")
     assert not caplog.messages
-    assert len(warnings_for(Order(PRICE, {"tip": PRICE}), Order, caplog)) == 1
+    assert len(warnings_for(Order(DAY, {"paid": DAY}), Order, caplog)) == 1
 
 
 def test_arrays_keep_their_class_and_do_not_hide_a_lost_one(caplog):
     numpy = pytest.importorskip("numpy")
     assert warnings_for({"scores": numpy.arange(3), "best": numpy.int64(2)}, dict, caplog) == []
-    assert len(warnings_for({"scores": numpy.arange(3), "price": PRICE}, dict, caplog)) == 1
+    assert len(warnings_for({"scores": numpy.arange(3), "due": DAY}, dict, caplog)) == 1
 
 
 def test_open_field_of_a_pydantic_model_is_searched(caplog):
     pydantic = pytest.importorskip("pydantic")
-    model = pydantic.create_model("Quote", total=(Decimal, ...), extra=(Any, None))
-    assert warnings_for(model(total=PRICE, extra="note"), model, caplog) == []
-    assert warnings_for({"total": PRICE}, model, caplog) == []
-    [warning] = warnings_for(model(total=PRICE, extra=PRICE), model, caplog)
-    assert warning.startswith("load: result.extra has the class Decimal")
+    model = pydantic.create_model("Quote", placed=(date, ...), extra=(Any, None))
+    assert warnings_for(model(placed=DAY, extra="note"), model, caplog) == []
+    assert warnings_for({"placed": DAY}, model, caplog) == []
+    [warning] = warnings_for(model(placed=DAY, extra=DAY), model, caplog)
+    assert warning.startswith("load: result.extra has the class date")
 
 
 @pytest.mark.parametrize("is_declared", [True, False])
 def test_search_sets_off_no_warning_of_a_deprecated_field(is_declared, caplog, recwarn):
     pydantic = pytest.importorskip("pydantic")
     model = pydantic.create_model("Quote", cents=(int, pydantic.Field(deprecated=True)), extra=(Any, None))
-    [warning] = warnings_for(model(cents=1, extra=PRICE), model if is_declared else dict, caplog)
-    assert warning.startswith("load: result.extra has the class Decimal")
+    [warning] = warnings_for(model(cents=1, extra=DAY), model if is_declared else dict, caplog)
+    assert warning.startswith("load: result.extra has the class date")
     assert recwarn.list == []
 
 
 @durable.function("lost-load")
 async def load(day) -> dict:
-    return {"price": PRICE}
+    return {"due": DAY}
 
 
 @durable.workflow("lost-bill")
 async def bill(ctx, verdict):
     line = await ctx.call(load, datetime.date(2030, 1, 1))
     await ctx.sleep(0.01)
-    return line["price"] * 2, PRICE
+    return line["due"], DAY
 
 
 @asynchronous
 async def test_each_argument_and_result_is_named_once_and_comes_back_as_released(caplog):
     async with await open_node(park_after=0) as node:
         for _ in range(2):
-            assert await (await node.submit(bill, Verdict.FRAUD)) == ["4242.424242.42", "4242.42"]
+            assert await (await node.submit(bill, Verdict.FRAUD)) == ["4242-01-01", "4242-01-01"]
     places = [message.partition(" has ")[0] for message in caplog.messages]
-    assert places == ["lost-bill: input", "lost-load: args[0]", "lost-load: result['price']", "lost-bill: result[1]"]
+    assert places == ["lost-bill: input", "lost-load: args[0]", "lost-load: result['due']", "lost-bill: result[1]"]
 
 
 @durable.workflow("lost-ids")

@@ -1,0 +1,52 @@
+r"""Brings a `Decimal` back where no type is declared for it. As text, three times ``12`` would be ``"121212"``.
+
+No other class is kept in this way. An id, a date or an enum gets compared with text from elsewhere, and must stay equal to it.
+
+A `Decimal` is stored as its text with the first character escaped, as in ``"\u00312.50"`` for 12.50. msgspec never escapes such a
+character, so no text can be mistaken for the mark. Every JSON parser reads it as ``"12.50"``, so SQL, other languages and a reader
+that declares a type all get plain text. `marks` turns the escape into a prefix while the JSON is loaded.
+
+A value that has one undeclared `Decimal` has all its decimals marked, and `reading` drops the marks where a type is declared.
+Replay does not compare them. An execution that began before release 0.13 never sees them: see `Start.keeps_decimals`.
+"""
+
+from __future__ import annotations
+
+import typing
+from datetime import datetime
+from decimal import Decimal
+from typing import Any
+
+import msgspec
+
+from durable.journal.values import marks
+from durable.journal.values.type_introspection import LEAF_TYPES, bare_hint, class_of
+from durable.journal.values.untyped_keys import has_untyped_part, is_generic, parts_with_hints, union_member_for
+
+encode_marked = msgspec.json.Encoder(decimal_format=lambda amount: f"{marks.DECIMAL}{amount}").encode
+"""Returns loaded JSON in which every `Decimal` has its mark."""
+
+
+def may_hold_undeclared(value: Any, hint: Any) -> bool:
+    """Whether a value may hold a `Decimal` at a place that its declared type leaves open."""
+    hint = union_member_for(value, bare_hint(hint))
+    if not has_untyped_part(hint):
+        return False
+    if type(value) in LEAF_TYPES:
+        return type(value) is Decimal
+    if hint is Any and not isinstance(value, dict | list | tuple | datetime):  # only its class knows what it writes
+        return True
+    has_open_keys = isinstance(value, dict) and is_generic(class_of(hint)) and typing.get_args(hint)[:1] in ((), (Any,))
+    if has_open_keys and Decimal in map(type, value):
+        return True
+    return any(may_hold_undeclared(part, part_hint) for _, part, part_hint in parts_with_hints(value, hint))
+
+
+def read(json_value: Any) -> Any:
+    """Return decoded JSON with a `Decimal` in place of each marked text, whether that is a key or a value."""
+    json_class = type(json_value)
+    if json_class is str:
+        return Decimal(json_value.removeprefix(marks.DECIMAL)) if json_value.startswith(marks.DECIMAL) else json_value
+    if json_class is dict:
+        return {read(key): read(item) for key, item in json_value.items()}
+    return [read(item) for item in json_value] if json_class is list else json_value
