@@ -305,9 +305,12 @@ async def test_two_cards_pay_once_for_a_parcel_wherever_a_cancel_comes(own_regis
     assert is_delivered == can_ship  # the last cancel comes after the end
 
 
-def test_only_a_declared_price_comes_back_as_a_decimal(own_registrations, capsys):
-    runpy.run_path(str(EXAMPLES / "manual/prices.py"), run_name="__main__")
-    assert capsys.readouterr().out == "loose: 9.909.909.90, typed: 29.70\n"
+def test_amount_comes_back_without_a_hint_and_a_date_only_with_one(own_registrations, capsys):
+    runpy.run_path(str(EXAMPLES / "manual/invoices.py"), run_name="__main__")
+    assert capsys.readouterr().out.splitlines() == [
+        "loose: {'total': Decimal('9.90'), 'due': '2030-05-17'}",
+        "typed: {'total': Decimal('9.90'), 'due': datetime.date(2030, 5, 17)}",
+    ]
 
 
 def pydantic_order(fields):
