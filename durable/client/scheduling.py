@@ -1,12 +1,11 @@
 """The caller's side of schedules: lists them, and starts their runs out of turn.
 
 A run that is started here is an ordinary submit. For a time of the timetable, it has the id that the schedule itself would give it,
-so that time does not run again while the store has its run. `durable.client.backfill_repeats` finds the exceptions.
+so that time does not run again while the store has its run. `durable.client.backfill_repeats` looks after the other times.
 """
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -14,7 +13,7 @@ from functools import partial
 from itertools import islice, takewhile
 
 from durable.client.arguments import check_text, checked_moment
-from durable.client.backfill_repeats import find_repeats
+from durable.client.backfill_repeats import without_repeats
 from durable.client.bulk import in_batches
 from durable.client.desk import Desk
 from durable.client.listing import Schedules
@@ -27,7 +26,6 @@ from durable.workflows.registry import REGISTRY, SCHEDULE_ID, SCHEDULE_WORKFLOW
 from durable.workflows.schedules import LATEST_PLAN_KEY, Bookmark, Declaration, Schedule, Timetable
 from durable.world import loop_clock_ms
 
-log = logging.getLogger("durable")
 AT_ONCE = 100
 """How many requests are under way at a time."""
 BACKFILL_MAX = 10_000
@@ -60,21 +58,23 @@ async def trigger(desk: Desk, entropy: Entropy, name: str, at: datetime | None) 
     at_s = (loop_clock_ms() if at is None else checked_moment("at", at)) // 1000
     if at is not None and not 0 <= at.timestamp() < _YEAR_3000_S:
         raise ValueError(f"at is {at}; a schedule has no times before 1970 or after 2999")
-    request = _run_of(await _plan_of(desk, name), at_s, "" if at is not None else f"/{entropy.random_bytes(4).hex()}")
+    _, bookmark = await _schedule_named(desk, name)
+    request = _run_of(bookmark.plan, at_s, "" if at is not None else f"/{entropy.random_bytes(4).hex()}")
     if not await _start(desk, request):
         raise WorkflowAlreadyExists(f"{request.workflow_id!r} has run, and was purged less than an hour ago. Nothing was started.")
     return request.workflow_id
 
 
 async def backfill(desk: Desk, name: str, since: datetime, until: datetime | None) -> list[str]:
-    """Start a run for each time in the span, and return their ids."""
+    """Start a run for each time in the span that has had none. Return their ids, and those of the runs that the store has."""
     since_ms = checked_moment("since", since)
     until_ms = loop_clock_ms()
     if until is not None:
         if (given_ms := checked_moment("until", until)) < since_ms:
             raise ValueError(f"until is {until}; it must not be before since, which is {since}")
         until_ms = min(until_ms, given_ms)
-    plan = await _plan_of(desk, name)
+    execution, bookmark = await _schedule_named(desk, name)
+    plan = bookmark.plan
     if since_ms > until_ms:
         return []
     times = list(islice(takewhile(lambda at: at * 1000 <= until_ms, plan.times.after((since_ms - 1) // 1000)), BACKFILL_MAX + 1))
@@ -82,18 +82,9 @@ async def backfill(desk: Desk, name: str, since: datetime, until: datetime | Non
         raise WorkflowError(f"the schedule {name!r} has over {BACKFILL_MAX:,} times in that span. Nothing was started; split it.")
     requests = {at: _run_of(plan, at) for at in times}
     run_ids = {at: request.workflow_id for at, request in requests.items()}
-    repeats = await find_repeats(desk, plan, run_ids, since_ms // 1000, until_ms // 1000)
-    started_ids = []
-    try:
-        for request in requests.values():
-            if await _start(desk, request):
-                started_ids.append(request.workflow_id)
-    finally:  # a backfill that stops halfway leaves its runs in the store, so the next one would see no repeat
-        for reason, repeated_ids in repeats.items():
-            if ids := [run_id for run_id in started_ids if run_id in repeated_ids]:
-                log_format = "the backfill of %r may repeat work in %d of its runs, beginning with %r: %s"
-                log.warning(log_format, name, len(ids), ids[0], reason)
-    return started_ids
+    span_s = range(since_ms // 1000, until_ms // 1000 + 1)
+    times = await without_repeats(desk, bookmark, execution.created_at, run_ids, span_s)
+    return [run_ids[at] for at in times if await _start(desk, requests[at])]
 
 
 async def _latest_plans(desk: Desk, executions: Sequence[WorkflowMetadata]) -> list[bytes | None]:
@@ -106,13 +97,13 @@ async def _latest_plan(desk: Desk, one: WorkflowMetadata) -> bytes | None:
     return None
 
 
-async def _plan_of(desk: Desk, name: str) -> Declaration:
+async def _schedule_named(desk: Desk, name: str) -> tuple[WorkflowMetadata, Bookmark]:
     check_text("name", name)
     with suppress(WorkflowNotFound):
         if (one := await desk.ask(Metadata(SCHEDULE_ID + name))).workflow == SCHEDULE_WORKFLOW:
             if one.status.finished:
                 raise WorkflowError(f"the schedule {name!r} has ended. Nothing was started.")
-            return Bookmark.of(one, await _latest_plan(desk, one)).plan
+            return one, Bookmark.of(one, await _latest_plan(desk, one))
     raise WorkflowNotFound(f"there is no schedule named {name!r}. Nothing was started.")
 
 

@@ -52,7 +52,8 @@ KEYS = f"""
         union all
         select 'journal', to_json(j)::text from (
             select workflow_id, durable.base64(incarnation) as incarnation, run, n, kind,
-                   case n when 0 then durable.base64(rest) else '' end as rest
+                   case n when 0 then durable.base64(rest) else '' end as rest,
+                   case when n = 0 and workflow_id like '%%/%%:__' then left(value::text, 11) end as value
             from durable.journal where workflow_id = asked) j
         union all
         select 'rows', to_json(r)::text from (
@@ -63,7 +64,8 @@ KEYS = f"""
         select 'ids', asked
         offset 0) found"""
 """What a purge needs of the ids that have no queued submit: every key, the status without its result, and the start without its
-input, unless that is sealed. Each such id also gets a row of the source ``ids``."""
+input, unless that is sealed. Of a scheduled run's input, it has the date that `durable.client.past_runs.is_worth_remembering` looks
+for. Each such id also gets a row of the source ``ids``."""
 RANGES = "select * from durable.ranges(%s::bytea[], %s::bytea[])"
 
 ANSWER = b"answer"

@@ -348,7 +348,7 @@ class PostOffice:
         if was_purged and engine.storage.has(purging.parent_key(child_id, envelope.sender)):
             return DONE  # it was started, and has since finished and been purged
         was_purged_lately = was_purged and purging.is_purged(engine, child_id)
-        if existing_start is None and not was_purged_lately:
+        if existing_start is None and not was_purged_lately and not purging.is_served(engine, child_id, envelope.sender):
             start = creation.new_start(
                 engine,
                 envelope.name,

@@ -162,13 +162,15 @@ def workers(engine: Engine, partitions: Collection[int]) -> WorkerReport:
 def past_runs(storage: NodeStorage, request: RunsOfSchedule, found: PastRuns, partition: int) -> Iterator[None]:
     """Add what a partition knows of a schedule's runs. See `RunsOfSchedule`."""
 
-    def ids_in(table: bytes, first_id: str = "") -> Iterator[str]:
+    def ids_in(table: bytes, first_id: str = "", key_end: bytes = b"") -> Iterator[str]:
         table_prefix = keys.table(partition, table)
         prefix = table_prefix + f"{request.name}/".encode()
-        return map(keys.parse_id, paged_keys(storage, prefix, max(prefix, table_prefix + first_id.encode())))
+        row_keys = paged_keys(storage, prefix, max(prefix, table_prefix + first_id.encode()))
+        return (keys.parse_id(key) for key in row_keys if key.endswith(key_end))
 
-    for table, run_ids in (keys.STATUS, found.kept), (keys.TOMBSTONE, found.purged):
-        for workflow_id in takewhile(lambda each: each <= request.last_id, ids_in(table, request.first_id)):
+    sources = (keys.STATUS, b"", found.kept), (keys.TOMBSTONE, b"", found.purged), (keys.REQUEST, keys.SERVED, found.purged)
+    for table, key_end, run_ids in sources:
+        for workflow_id in takewhile(lambda each: each <= request.last_id, ids_in(table, request.first_id, key_end)):
             if time_of_run(request.name, workflow_id) is not None:
                 run_ids.append(workflow_id)
             yield

@@ -130,13 +130,13 @@ class Situations:
         self.restore(lambda runtime: asyncio.sleep(0), submit, submit)
         return "lamp"
 
-    def backfill(self):
+    def trigger(self):
         async def work(runtime):
             await runtime.schedule("night", self.pay, "lamp", cron="30 2 * * *")
             await asyncio.sleep(DAY / 2)
             await runtime.purge(0)
             await asyncio.sleep(7200)
-            assert await runtime.backfill("night", since=datetime(2025, 1, 1, tzinfo=UTC))
+            await runtime.trigger("night", at=datetime(2025, 1, 1, 2, 30, tzinfo=UTC))
 
         self.use(work)
         return "lamp"
@@ -171,7 +171,7 @@ SITUATIONS = [
     ("A restore repeats a child", lambda shop: shop.purchases("lamp", in_child=True)),
     ("A restore repeats a child", Situations.scheduled_run),
     ("A restore repeats a child", Situations.second_submit),
-    ("A backfill", Situations.backfill),
+    ("`trigger` repeats", Situations.trigger),
     ("A fork", lambda shop: shop.repair("fork", refunds=False)),
     ("A fork", lambda shop: shop.repair("from the start", refunds=False)),
     ("The same, after a refund", lambda shop: shop.repair("fork", refunds=True)),

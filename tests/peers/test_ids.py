@@ -195,9 +195,9 @@ def test_client_can_create_change_trigger_and_end_a_schedule(store):
     def listed():
         return next(each for each in client.schedules() if each.name == name)
 
-    client.schedule(name, daily, cron="0 0 29 2 *")
+    client.schedule(name, daily, cron="0 0 29 2 *", missed="latest")
     client.handle(listed().workflow_id).pause()
-    client.schedule(name, daily, cron="0 0 * * *", zone="Asia/Tokyo")
+    client.schedule(name, daily, cron="0 0 * * *", zone="Asia/Tokyo", missed="latest")
     assert listed().when == "0 0 * * * (Asia/Tokyo)"
     assert listed().status == Status.PAUSED
     days = datetime(2020, 1, 1, 15, tzinfo=UTC), datetime(2020, 1, 3, 15, tzinfo=UTC)
@@ -212,6 +212,14 @@ def test_client_can_create_change_trigger_and_end_a_schedule(store):
         client.trigger(name)
     with pytest.raises(durable.WorkflowNotFound, match="no schedule named 'nobody'"):
         client.trigger("nobody")
+
+
+def test_the_owner_refuses_a_dated_schedule_without_missed_from_a_client_without_the_code(store):
+    name = new_id()
+    plan = Declaration(name, daily.name, 0, "", None, Timetable("0 0 29 2 *"), "latest", "skip", lacks_missed=True)
+    with pytest.raises(durable.WorkflowError, match="--missed all"):
+        store.run(lambda client: client._desk.ask(Declare(f"schedule:{name}", encode_value(plan), True)))
+    assert name not in [each.name for each in store.client.schedules()]
 
 
 def test_the_owner_checks_the_schedule_of_a_client_without_the_code(store):
@@ -275,8 +283,8 @@ def test_cli_reuses_ids_filters_by_label_and_manages_schedules(store, capsys):
     assert f"shop={name}" in durable_("show", name)
     for command in ("list", "latest"):
         assert [one["workflow_id"] for one in json.loads(durable_(command, "--json", "--label", f"shop={name}"))] == [name]
-    durable_("schedule", name, "ids-daily", "--cron", "0 0 29 2 *")
-    durable_("schedule", name, "ids-daily", "--cron", "0 0 1 1 *")
+    durable_("schedule", name, "ids-daily", "--cron", "0 0 29 2 *", "--missed", "latest")
+    durable_("schedule", name, "ids-daily", "--cron", "0 0 1 1 *", "--missed", "latest")
     assert "0 0 1 1 *" in durable_("schedules", "--json")
     assert durable_("trigger", name, "--at", "2001-01-01T00:00Z") == f"{name}/2001-01-01T00:00+00:00\n"
     assert len(durable_("backfill", name, "--since", "2001-01-01T00:00Z", "--until", "2003-06-01T00:00Z").split()) == 3

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from datetime import UTC, datetime
+from datetime import UTC, date, datetime
 
 import pytest
 from support.deployments import PATIENCE_S, until
@@ -119,7 +119,26 @@ def test_a_cancel_of_many_reaches_each_parent_before_its_child(store):
     assert CHARGED == []
 
 
-def test_a_backfill_sees_the_kept_and_the_purged_runs_and_another_timetable(store, caplog):
+@durable.workflow("many-close-day")
+async def close_day(ctx: Context, day: date) -> None:
+    pass
+
+
+def test_a_backfill_leaves_out_a_purged_day_whose_tombstone_has_expired(deploy, monkeypatch):
+    client = deploy().client
+    client.schedule("yearly", close_day, cron="0 6 1 1 *", missed="all")
+    since = datetime(2020, 1, 1, tzinfo=UTC)
+    [first] = client.backfill("yearly", since, since.replace(month=2))
+    first.result(PATIENCE_S)
+    monkeypatch.setattr("durable.runtime.purging.TOMBSTONE_LIFETIME_MS", 0)
+    monkeypatch.setattr("durable.runtime.purging.TOMBSTONE_MS", 0)
+    until(lambda: client.purge(0))
+    client.purge(0)
+    handles = client.backfill("yearly", since, since.replace(year=2021, month=2))
+    assert [handle.workflow_id for handle in handles] == ["yearly/2021-01-01T06:00+00:00"]
+
+
+def test_a_backfill_sees_the_kept_and_the_purged_runs_and_another_timetable(store):
     name = "re.port%/é"
     span = datetime(2020, 1, 1, tzinfo=UTC), datetime(2023, 12, 31, tzinfo=UTC)
     store.client.schedule(name, report, True, cron="0 6 1 1 *")
@@ -132,12 +151,10 @@ def test_a_backfill_sees_the_kept_and_the_purged_runs_and_another_timetable(stor
     assert sorted(past.kept) == ids[1:3]
     assert past.purged == ids[:1]
     assert min(past.first_completed) == ids[1]
-    assert "backfill" not in caplog.text
 
     store.client.schedule(name, report, True, cron="0 6 1 1 *", zone="Asia/Tokyo")
-    store.client.backfill(name, span[0].replace(year=2019, month=12), span[1].replace(month=7))
-    [warning] = [line for line in caplog.messages if "backfill" in line]
-    assert "in 4 of its runs" in warning
+    with pytest.raises(durable.WorkflowError, match="other times than"):
+        store.client.backfill(name, span[0].replace(year=2019, month=12), span[1].replace(month=7))
     assert store.client.cancel(workflow="durable.schedule").refused.keys() == {f"schedule:{name}"}
     assert store.client.handle(f"schedule:{name}").status() is not Status.CANCELLED
     store.client.schedule(name, None)

@@ -3,7 +3,7 @@
 import asyncio
 import json
 import sys
-from datetime import UTC, datetime
+from datetime import UTC, date, datetime
 from decimal import Decimal
 
 import msgspec
@@ -153,6 +153,25 @@ async def go(workflow_id):
 
 async def status(workflow_id):
     return (await client.handle(workflow_id).status()).value
+
+
+@durable.workflow("upgrade-bill")
+async def bill(ctx, day: date):
+    pass
+
+
+async def schedule_new_year(name, hour):
+    """Make or move a dated schedule, and wait until it has replayed and taken that plan. Return its status."""
+    cron = f"0 {hour} 1 1 *"
+    await client.schedule(name, bill, cron=cron, missed="all")
+    handle = client.handle(f"schedule:{name}")
+    while True:
+        execution = await handle.metadata()
+        if execution.status.name == "DIVERGED" or execution.status.finished:
+            return execution.status.name
+        if execution.status.name == "WAITING" and json.loads(execution.input_json)["plan"]["times"]["cron"] == cron:
+            return execution.status.name
+        await asyncio.sleep(0.02)
 
 
 def opened(kind, where, *more):

@@ -27,7 +27,9 @@ async def main() -> None:
 
         await runtime.purge(0)
         await show_ledger("after a purge")
-        await runtime.backfill("billing", since=datetime(2025, 1, 1, tzinfo=UTC))
+        night = datetime(2025, 1, 1, 2, 30, tzinfo=UTC)
+        print("a backfill starts:", await runtime.backfill("billing", since=night))
+        await runtime.trigger("billing", at=night)
         await show_ledger("after the night has run again")
 
 

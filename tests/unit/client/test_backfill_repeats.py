@@ -1,162 +1,219 @@
-"""A backfill warns if it repeats work, and only then. Virtual time begins on 1 January 2025."""
+"""A backfill repeats no work: it leaves out what has run, or is refused. Virtual time begins on 1 January 2025."""
 
 import asyncio
-import logging
 from datetime import UTC, date, datetime
 
 import pytest
-from support.memory_nodes import own_schedules
+from support.memory_nodes import in_virtual_time, open_node, own_schedules
 
 import durable
-from durable.testing import run
+from durable.journal import keys
+from durable.storage import InMemoryStore
 
 DAY = 86_400
 NIGHTLY = "30 2 * * *"
-FAILING_DAYS: set[date] = set()
+BILLED: list[int] = []
+"""The day of the month of each run."""
+
+
+@durable.function("repeats-charge")
+async def charge(day: int) -> None:
+    BILLED.append(day)
 
 
 @durable.workflow("repeats-bill")
 async def bill(ctx: durable.Context, day: date) -> None:
-    if day in FAILING_DAYS:
-        raise ConnectionError("the bank is down")
+    await ctx.call(charge, day.day)
+
+
+@durable.workflow("repeats-report")
+async def report(ctx: durable.Context, at: datetime) -> None:
+    await ctx.call(charge, at.day)
+
+
+@durable.workflow("repeats-poll")
+async def poll(ctx: durable.Context) -> None:
+    await ctx.call(charge, ctx.now().day)
+
+
+@durable.workflow("repeats-in-two-runs")
+async def in_two_runs(ctx: durable.Context, day: date) -> None:
+    if day != date.min:
+        await ctx.call(charge, day.day)
+        ctx.continue_as_new(date.min)
+
+
+@pytest.fixture(autouse=True)
+def _fresh(monkeypatch):
+    own_schedules(monkeypatch)
+    BILLED.clear()
 
 
 def january(day, hour=0, minute=0):
     return datetime(2025, 1, day, hour, minute, tzinfo=UTC)
 
 
-@pytest.fixture
-def warnings_of(caplog, monkeypatch):
-    own_schedules(monkeypatch)
-    FAILING_DAYS.clear()
-
-    def warnings_of(story, cron=NIGHTLY):
-        async def main():
-            async with durable.open("memory:") as runtime:
-                await runtime.schedule("billing", bill, cron=cron)
-                assert await story(runtime)
-
-        run(main())
-        return [record.getMessage() for record in caplog.records if record.levelno == logging.WARNING]
-
-    return warnings_of
+async def billing(workflow=bill, store=None, **settings):
+    node = await open_node(store or InMemoryStore.open())
+    await node.schedule("billing", workflow, **{"cron": NIGHTLY, "missed": "latest", **settings})
+    return node
 
 
-async def miss(runtime, days):
-    await runtime.handle("schedule:billing").pause()
+async def miss(node, days):
+    await node.handle("schedule:billing").pause()
     await asyncio.sleep(days * DAY)
-    await runtime.handle("schedule:billing").resume()
+    await node.handle("schedule:billing").resume()
     await asyncio.sleep(60)
 
 
-async def purge_and_forget(runtime):
-    """Do what a retention with a long `keep_failed` does, without its hourly sweeps."""
-    for run_of_bill in await runtime.list(workflow=bill.name, status="COMPLETED"):
-        await runtime.handle(run_of_bill.workflow_id).forget()
+async def purge_and_forget(node):
+    """Purge every run, and let the tombstones expire."""
+    await node.purge(0)
     await asyncio.sleep(9 * DAY)
-    await runtime.purge(older_than=365 * DAY)
+    await node.purge(older_than=365 * DAY)
 
 
-def test_purged_runs_are_counted_and_a_missed_one_among_them_is_not(warnings_of):
-    async def story(runtime):
+async def backfilled(node, since, until=None):
+    """Return the days that a backfill runs."""
+    BILLED.clear()
+    await node.backfill("billing", since, until)
+    await asyncio.sleep(1)
+    return sorted(BILLED)
+
+
+@pytest.mark.parametrize("zone", ["UTC", "Europe/London"])
+@pytest.mark.parametrize("workflow", [bill, report, in_two_runs], ids=lambda each: each.name)
+@in_virtual_time
+async def test_of_days_that_were_purged_long_ago_only_the_missed_ones_run(workflow, zone):
+    async with await billing(workflow, zone=zone) as node:
         await asyncio.sleep(2 * DAY)
-        await miss(runtime, 2)
-        await runtime.purge(0)
+        await miss(node, 3)
+        await purge_and_forget(node)
+        assert await backfilled(node, january(1)) == [3, 4]
+
+
+@pytest.mark.parametrize("workflow", [bill, report], ids=lambda each: each.name)
+@in_virtual_time
+async def test_a_second_backfill_of_days_before_the_schedule_runs_nothing(workflow):
+    span = datetime(2024, 12, 30, tzinfo=UTC), january(1)
+    async with await billing(workflow, zone="Europe/Berlin") as node:
+        assert await backfilled(node, *span) == [30, 31]
+        assert await backfilled(node, *span) == []
+        await purge_and_forget(node)
+        assert await backfilled(node, *span) == []
+
+
+@in_virtual_time
+async def test_purged_days_are_remembered_after_the_schedule_itself_was_purged():
+    async with await billing() as node:
+        await asyncio.sleep(2 * DAY)
+        await node.schedule("billing", None)
+        await asyncio.sleep(1)
+        await purge_and_forget(node)
+        await node.schedule("billing", bill, cron=NIGHTLY, missed="all")
+        assert await backfilled(node, january(1), january(4)) == [3]
+
+
+@in_virtual_time
+async def test_trigger_repeats_a_purged_day():
+    async with await billing() as node:
+        await asyncio.sleep(DAY / 2)
+        await node.purge(0)
         await asyncio.sleep(7200)
-        return await runtime.backfill("billing", january(1))
-
-    [warning] = warnings_of(story)
-    assert "in 3 of its runs, beginning with 'billing/2025-01-01T02:30+00:00': those times have run before" in warning
+        await (await node.trigger("billing", at=january(1, 2, 30)))
+        assert BILLED == [1, 1]
 
 
-def test_a_run_that_was_purged_too_lately_to_start_is_no_repeat(warnings_of):
-    async def story(runtime):
+@in_virtual_time
+async def test_a_resumed_schedule_does_not_repeat_the_purged_runs_of_a_backfill():
+    async with await billing(missed="all") as node:
+        await node.handle("schedule:billing").pause()
         await asyncio.sleep(2 * DAY)
-        await runtime.purge(0)
-        return await runtime.backfill("billing", datetime(2024, 12, 31, tzinfo=UTC))
-
-    assert warnings_of(story) == []
-
-
-@pytest.mark.parametrize("failing_days", [[], [1]], ids=["all completed", "an old failure is kept"])
-def test_a_purge_that_the_store_has_forgotten_is_guessed(warnings_of, failing_days):
-    FAILING_DAYS.update(date(2025, 1, day) for day in failing_days)
-
-    async def story(runtime):
-        await asyncio.sleep(5 * DAY)
-        await purge_and_forget(runtime)
-        return await runtime.backfill("billing", january(2), january(4))
-
-    [warning] = warnings_of(story)
-    assert "in 2 of its runs" in warning
-    assert "too long ago to tell" in warning
-
-
-def test_a_monthly_schedule_of_which_nothing_is_left_is_warned_of(warnings_of):
-    async def story(runtime):
+        await backfilled(node, january(1))
+        await node.purge(0)
         await asyncio.sleep(DAY)
-        await purge_and_forget(runtime)
-        return await runtime.backfill("billing", january(1))
-
-    [warning] = warnings_of(story, cron="30 2 1 * *")
-    assert "in 1 of its runs" in warning
-
-
-@pytest.mark.parametrize("days_before", [0, 3], ids=["the very first times", "later times"])
-@pytest.mark.parametrize("missed_days", [2, 12])
-def test_missed_times_get_no_warning_however_old_they_are(warnings_of, days_before, missed_days):
-    async def story(runtime):
-        await asyncio.sleep(days_before * DAY)
-        await miss(runtime, missed_days)
-        await asyncio.sleep(10 * DAY)
-        for _ in range(5):  # as a restart of the program does
-            await runtime.schedule("billing", bill, cron=NIGHTLY)
-        return await runtime.backfill("billing", datetime(2024, 12, 1, tzinfo=UTC))
-
-    assert warnings_of(story) == []
-
-
-@pytest.mark.parametrize("change", [{"cron": "0 3 * * *"}, {"cron": NIGHTLY, "zone": "America/New_York"}, {"every": DAY}], ids=str)
-@pytest.mark.parametrize("until_day", [2, 4], ids=["one day", "three days"])
-def test_days_that_ran_under_another_timetable_are_warned_of(warnings_of, change, until_day):
-    async def story(runtime):
-        await asyncio.sleep(5 * DAY)
-        await runtime.schedule("billing", bill, **change)
-        return await runtime.backfill("billing", january(2), january(until_day, 23))
-
-    [warning] = warnings_of(story)
-    assert "'billing/2025-01-02T02:30+00:00' has run for another time" in warning
-
-
-def test_a_span_that_holds_only_the_new_time_of_a_day_is_warned_of(warnings_of):
-    async def story(runtime):
-        await asyncio.sleep(5 * DAY)
-        await runtime.schedule("billing", bill, cron="0 3 * * *")
-        return await runtime.backfill("billing", january(2, 3), january(2, 3))
-
-    assert len(warnings_of(story)) == 1
-
-
-def test_times_that_were_missed_after_a_change_get_no_warning(warnings_of):
-    async def story(runtime):
-        await asyncio.sleep(5 * DAY)
-        await runtime.schedule("billing", bill, cron="0 3 * * *")
+        await node.handle("schedule:billing").resume()
         await asyncio.sleep(60)
-        await miss(runtime, 3)
-        return await runtime.backfill("billing", january(6))
-
-    assert warnings_of(story) == []
+        assert sorted(BILLED) == [1, 2, 3]
 
 
-def test_triggered_runs_and_failed_ones_are_no_repeats(warnings_of):
-    FAILING_DAYS.update(date(2025, 1, day) for day in (1, 2))
+@in_virtual_time
+async def test_the_very_first_days_can_be_backfilled_however_old_they_are():
+    async with await billing() as node:
+        await miss(node, 3)
+        await purge_and_forget(node)
+        assert await backfilled(node, january(1)) == [1, 2]
 
-    async def story(runtime):
+
+@pytest.mark.parametrize(
+    ("workflow", "settings"), [(poll, {}), (report, {"cron": None, "every": DAY + 1})], ids=["no input", "seconds"]
+)
+@in_virtual_time
+async def test_runs_that_leave_no_trace_are_refused_once_the_store_has_forgotten_them(workflow, settings):
+    async with await billing(workflow, store := InMemoryStore.open(), **settings) as node:
         await asyncio.sleep(3 * DAY)
-        await miss(runtime, 12)
-        await runtime.trigger("billing", at=january(5, 12))
-        await runtime.trigger("billing", at=january(9, 12))
-        await runtime.trigger("billing")
-        return await runtime.backfill("billing", january(1))
+        await purge_and_forget(node)
+        assert not [key for key, _ in store.scan(b"") if key.endswith(keys.SERVED)]
+        with pytest.raises(durable.WorkflowError, match=r"too long ago to tell: 3 from 'billing/2025-01-01"):
+            await node.backfill("billing", january(1))
 
-    assert warnings_of(story) == []
+
+@in_virtual_time
+async def test_runs_that_leave_no_trace_can_be_backfilled_after_the_oldest_that_is_kept():
+    async with await billing(poll) as node:
+        await asyncio.sleep(DAY)
+        await miss(node, 3)
+        await asyncio.sleep(10 * DAY)
+        assert len(await backfilled(node, january(1))) == 2
+
+
+@pytest.mark.parametrize("is_purged", [False, True], ids=["kept", "purged"])
+@pytest.mark.parametrize("workflow", [bill, report], ids=lambda each: each.name)
+@pytest.mark.parametrize("change", [{"cron": "0 3 * * *"}, {"cron": NIGHTLY, "zone": "America/New_York"}, {"every": DAY}], ids=str)
+@in_virtual_time
+async def test_days_that_ran_under_another_timetable_are_refused_before_anything_starts(change, workflow, is_purged):
+    async with await billing(workflow) as node:
+        await asyncio.sleep(5 * DAY)
+        await node.schedule("billing", workflow, missed="latest", **change)
+        await (purge_and_forget(node) if is_purged else asyncio.sleep(1))
+        with pytest.raises(durable.WorkflowError, match=r"other times than .* from 'billing/2025-01-01T02:30\+00:00'"):
+            await node.backfill("billing", datetime(2024, 12, 20, tzinfo=UTC), january(4))
+        assert [each for each in await node.list() if each.workflow_id.startswith("billing/2024")] == []
+
+
+@in_virtual_time
+async def test_a_span_that_holds_only_the_new_time_of_a_backfilled_day_is_refused():
+    async with await billing() as node:
+        await backfilled(node, datetime(2024, 12, 31, tzinfo=UTC))
+        await node.schedule("billing", bill, cron="0 3 * * *", missed="latest")
+        with pytest.raises(durable.WorkflowError, match="other times than"):
+            await node.backfill("billing", datetime(2024, 12, 31, 3, tzinfo=UTC))
+
+
+@in_virtual_time
+async def test_days_that_were_missed_after_a_move_can_be_backfilled():
+    async with await billing() as node:
+        await asyncio.sleep(5 * DAY)
+        await node.schedule("billing", bill, cron="0 3 * * *", missed="latest")
+        await asyncio.sleep(60)
+        await miss(node, 3)
+        assert await backfilled(node, january(6)) == [6, 7]
+
+
+@in_virtual_time
+async def test_days_that_a_paused_schedule_will_run_under_their_old_ids_are_refused():
+    async with await billing(missed="all") as node:
+        await node.handle("schedule:billing").pause()
+        await asyncio.sleep(2 * DAY)
+        await node.schedule("billing", bill, cron="0 3 * * *", missed="all")
+        with pytest.raises(durable.WorkflowError, match="Resume it"):
+            await node.backfill("billing", january(1))
+
+
+@in_virtual_time
+async def test_a_few_triggered_times_do_not_count_as_another_timetable():
+    async with await billing(report) as node:
+        await miss(node, 4)
+        await (await node.trigger("billing", at=january(2, 12)))
+        await (await node.trigger("billing"))
+        assert await backfilled(node, january(1)) == [1, 2, 3]

@@ -656,7 +656,8 @@ def test_schedule_made_by_a_client_survives_a_restart(monkeypatch: pytest.Monkey
             [listed] = await node.schedules()
             assert listed.declared is True
             assert listed.when == "0 12 * * * (UTC)"
-            assert len(await node.backfill("s", start - timedelta(days=1), start + timedelta(days=9))) == 1
+            assert len(await node.backfill("s", start - timedelta(days=1), start)) == 1
+            assert await node.backfill("s", start + timedelta(minutes=45), start + timedelta(days=9)) == []
             await node.trigger("s")
             with pytest.raises(durable.WorkflowError, match="over 10,000"):
                 await node.schedule("often", tick, every=1)

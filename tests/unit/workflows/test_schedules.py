@@ -174,7 +174,7 @@ async def test_a_run_gets_its_time_with_the_zone_or_its_local_date(hint: Any) ->
         runs.append(at)
 
     takes.__annotations__["at"] = hint
-    schedule("daily", workflow("schedules-takes")(takes), cron="0 0 * * *", zone="Europe/Berlin")
+    schedule("daily", workflow("schedules-takes")(takes), cron="0 0 * * *", zone="Europe/Berlin", missed="latest")
     await live(InMemoryStore.open(), DAY)
     assert runs[0] == date(2025, 1, 2) if hint is date else (runs[0].day, runs[0].tzinfo.key) == (2, "Europe/Berlin")
 

@@ -1,0 +1,156 @@
+"""A schedule whose workflow takes a date runs each day once. Virtual time begins on Wednesday, 1 January 2025, at midnight UTC."""
+
+import asyncio
+from datetime import UTC, date, datetime, timedelta
+
+import pytest
+from support.memory_nodes import in_virtual_time, open_node, own_schedules
+
+import durable
+from durable import testing
+from durable.cli import main
+from durable.journal.codec import MISSING
+from durable.storage import InMemoryStore
+from durable.workflows.schedules import declaration
+
+HOUR = 3_600
+DAY = 86_400
+BILLED: list[date] = []
+EARLY = {"cron": "30 2 * * *"}
+LATE = {"cron": "0 23 * * *"}
+MOVES = [
+    (EARLY, LATE),
+    (LATE, {"every": DAY}),
+    (EARLY, {**EARLY, "zone": "America/New_York"}),
+    ({**LATE, "zone": "America/Los_Angeles"}, {**EARLY, "zone": "Europe/Berlin"}),
+    ({**LATE, "zone": "Pacific/Pago_Pago"}, {"cron": "0 0 * * *", "zone": "Pacific/Kiritimati"}),
+]
+MOVES += [(new, old) for old, new in MOVES]
+
+
+@durable.function("dated-charge")
+async def charge(day: date) -> None:
+    BILLED.append(day)
+
+
+@durable.workflow("dated-bill")
+async def bill(ctx: durable.Context, day: date) -> None:
+    await ctx.call(charge, day)
+    await ctx.sleep(HOUR)
+
+
+@pytest.fixture(autouse=True)
+def _fresh(monkeypatch):
+    own_schedules(monkeypatch)
+    BILLED.clear()
+
+
+def assert_each_day_once(at_least):
+    assert [BILLED[0] + timedelta(days) for days in range(len(BILLED))] == BILLED
+    assert len(BILLED) >= at_least
+
+
+def test_a_declaration_without_missed_is_refused_with_the_edit():
+    with pytest.raises(durable.WorkflowError, match=r"'billing'.*takes a date.*missed=\"all\""):
+        durable.schedule("billing", bill, **EARLY)
+
+
+def test_a_date_that_is_given_as_the_input_needs_no_missed():
+    durable.schedule("billing", bill, date(2025, 1, 1), **EARLY)
+
+
+def test_a_client_without_the_code_leaves_the_refusal_to_the_owner():
+    plan = declaration("billing", "dated-elsewhere", MISSING, None, DAY, "UTC", None, "skip", needs_code=False)
+    assert plan.lacks_missed
+    assert plan.missed == "latest", "which an owner of 0.12 can read"
+
+
+def test_the_command_needs_missed(tmp_path, capsys):
+    with durable.open(tmp_path) as runtime:
+        runtime.list()
+    command = ["schedule", "billing", bill.name, "--cron", "0 0 29 2 *", "--store", str(tmp_path)]
+    assert main(command) != 0
+    assert "--missed all" in capsys.readouterr().err
+    assert main([*command, "--missed", "all"]) == 0
+
+
+@pytest.mark.parametrize("missed", ["all", "latest", "none"])
+@pytest.mark.parametrize("hour", [3, 12, 23], ids=lambda hour: f"at {hour}")
+@pytest.mark.parametrize(("old", "new"), MOVES, ids=str)
+def test_a_move_neither_doubles_nor_drops_a_day(old, new, hour, missed):
+    async def story():
+        async with await open_node() as node:
+            await node.schedule("billing", bill, missed=missed, **old)
+            await asyncio.sleep(2 * DAY + hour * HOUR)
+            await node.schedule("billing", bill, missed=missed, **new)
+            await asyncio.sleep(5 * DAY)
+
+    testing.run(story(), start=datetime(2025, 3, 28, tzinfo=UTC))  # Berlin's clocks skip 02:30 on the day of the move
+    assert_each_day_once(at_least=5)
+
+
+@pytest.mark.parametrize(("old", "new"), MOVES, ids=str)
+@in_virtual_time
+async def test_a_move_that_is_taken_back_keeps_each_day_once(old, new):
+    async with await open_node() as node:
+        for times, for_s in (old, 2.5 * DAY), (new, 60), (old, 2 * HOUR), (new, 5 * DAY):
+            await node.schedule("billing", bill, missed="latest", **times)
+            await asyncio.sleep(for_s)
+    assert_each_day_once(at_least=5)
+
+
+@pytest.mark.parametrize(("old", "new"), MOVES, ids=str)
+@in_virtual_time
+async def test_moves_that_are_deployed_during_a_pause_keep_each_day_once(old, new):
+    store = InMemoryStore.open()
+    for times, action in (old, None), (old, "pause"), (new, None), (old, None), (new, "resume"), (new, None), (new, None):
+        durable.schedule("billing", bill, missed="all", **times)
+        async with await open_node(store) as node:
+            await asyncio.sleep(1)
+            if action:
+                await getattr(node.handle("schedule:billing"), action)()
+            await asyncio.sleep(1.3 * DAY)
+    assert_each_day_once(at_least=7)
+
+
+@in_virtual_time
+async def test_an_overtaken_day_is_missed_too_if_a_long_outage_follows():
+    async with await open_node(store := InMemoryStore.open()) as node:
+        await node.schedule("billing", bill, missed="latest", **LATE)
+        await asyncio.sleep(DAY - 60)  # the run of 1 January is under way
+        await node.schedule("billing", bill, missed="latest", **EARLY, zone="Asia/Tokyo")
+        await asyncio.sleep(1)
+    await asyncio.sleep(20 * DAY)
+    async with await open_node(store):
+        await asyncio.sleep(3 * HOUR)
+    assert [day.day for day in BILLED] == [1, 22]
+
+
+@in_virtual_time
+async def test_a_schedule_that_is_ended_and_made_again_does_not_repeat_its_last_day():
+    async with await open_node() as node:
+        await node.schedule("billing", bill, missed="all", **EARLY)
+        await asyncio.sleep(1.5 * DAY)
+        await node.schedule("billing", None)
+        await node.schedule("billing", bill, missed="all", **LATE)
+        await asyncio.sleep(2 * DAY)
+    assert [day.day for day in BILLED] == [1, 2, 3]
+
+
+@pytest.mark.parametrize(("cron", "days"), [("0 6 * * thu", [1, 9]), ("0 6 * * sat", [1, 4]), ("0 23 * * wed", [1, 8])])
+@in_virtual_time
+async def test_a_change_of_the_weekday_makes_up_for_nothing(cron, days):
+    async with await open_node() as node:
+        await node.schedule("billing", bill, missed="all", cron="0 6 * * wed")
+        await asyncio.sleep(2.5 * DAY)
+        await node.schedule("billing", bill, missed="all", cron=cron)
+        await asyncio.sleep(7 * DAY)
+    assert [day.day for day in BILLED] == days
+
+
+@in_virtual_time
+async def test_a_schedule_with_several_times_a_day_keeps_all_of_them():
+    async with await open_node() as node:
+        await node.schedule("billing", bill, missed="all", cron="0 6,18 * * *")
+        await asyncio.sleep(2 * DAY)
+    assert [day.day for day in BILLED] == [1, 1, 2, 2]
