@@ -270,3 +270,24 @@ async def test_a_message_passes_a_backlog_although_there_is_a_little_room_at_eve
         queue(db, [*submits(600, "quick", quick), SendMessage("counter", "stop", b"1", "stop")])
         await handle
         assert db.one("select count(*) from durable.requests") > 200  # the message is not yet in the first page
+
+
+@asynchronous
+async def test_a_cancel_behind_a_backlog_is_not_overtaken_by_its_own_submit():
+    charged_ids = []
+
+    @durable.function("backlog-charge")
+    async def charge() -> None:
+        charged_ids.append(durable.current_call().workflow_id)
+
+    @durable.workflow("backlog-charging")
+    async def charging(ctx: Context) -> None:
+        await ctx.call(charge)
+
+    db = new_schema()
+    queue(db, submits(250, "charging", charging))
+    for workflow_id in "charging-0", "charging-1":
+        postgres.cancel(db.server.connection, workflow_id, schema=db.name)
+    async with durable.open(db.url, NodeConfig(max_pending=1, drain=0)):
+        await until(lambda: len(charged_ids) >= 2)
+    assert not {"charging-0", "charging-1"} & set(charged_ids)
