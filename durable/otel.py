@@ -14,7 +14,8 @@
 No span covers a whole workflow, because it would stay open for days and be lost with its process. ``continue_as_new`` begins a new
 trace that links to the old one, so that no trace grows for ever.
 
-A span that the workflow's own code makes belongs to the same trace. If it begins during a replay, it is not sampled.
+A span that the workflow's own code makes belongs to the same trace. If it begins during a replay, a parent-based sampler, which is
+the default, drops it.
 """
 
 from __future__ import annotations
@@ -96,17 +97,17 @@ class Tracing(Observer):
             if isinstance(error, CancelledError):
                 span.set_attribute("durable.cancelled", True)
             elif error is not None and call._is_encrypted:
-                _mark_failed(span, type(error).__qualname__, HIDDEN_TEXT)
+                _mark_failed(span, _full_name(type(error)), HIDDEN_TEXT)
             elif error is not None:
                 span.record_exception(error)
-                _mark_failed(span, type(error).__qualname__, str(error))
+                _mark_failed(span, _full_name(type(error)), str(error))
 
     def finished(self, execution: ObservedEnd) -> None:
         about = _about(execution.workflow, execution.workflow_id) | {"durable.status": execution.status.value}
         with self._tracer.start_span(f"finish {execution.workflow}", _context_of(execution.trace), attributes=about) as span:
             if execution.status is Status.FAILED and execution.error is not None:
                 message = HIDDEN_TEXT if execution._is_encrypted else full_message(execution.error)
-                _mark_failed(span, execution.error.qualname, message)
+                _mark_failed(span, execution.error.error_type, message)
 
 
 class _SpanOfExecution(NonRecordingSpan):
@@ -131,6 +132,11 @@ def span_of_execution() -> Span:
 
 def _about(workflow: str, workflow_id: str) -> dict[str, str | int]:
     return {"durable.workflow": workflow, "durable.workflow_id": workflow_id}
+
+
+def _full_name(error_class: type[BaseException]) -> str:
+    """Name a class as the event of an exception does."""
+    return f"{error_class.__module__}.{error_class.__qualname__}".removeprefix("builtins.")
 
 
 def _mark_failed(span: Span, kind: str, message: str) -> None:

@@ -97,6 +97,27 @@ def test_the_host_begins_a_trace_if_none_comes_and_a_new_run_links_to_the_old(tm
     assert [link.context.span_id for link in second.links] == [first.context.span_id]
 
 
+class Declined(Exception):
+    pass
+
+
+@durable.function
+async def seen_declined() -> None:
+    raise Declined
+
+
+@durable.workflow
+async def seen_failing(ctx: Context) -> None:
+    await ctx.call(seen_declined)
+
+
+def test_a_span_names_the_class_of_its_error_with_the_module() -> None:
+    spans = Spans()
+    with durable.open("memory:", NodeConfig(observer=spans.tracing)) as orders, pytest.raises(durable.WorkflowFailed):
+        orders.submit(seen_failing).result(60)
+    assert [span.attributes["error.type"] for span in spans.all() if not span.status.is_ok] == [f"{__name__}.Declined"] * 2
+
+
 KILLED = """
     import sys, durable
     from opentelemetry.sdk.trace import TracerProvider
