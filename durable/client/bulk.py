@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from durable.errors import DurableError, SagaRollbackFailed
 from durable.journal.entries import Status, WorkflowMetadata
+from durable.journal.failures import is_unstarted_child
 
 if TYPE_CHECKING:
     from durable.client.base import Client
@@ -31,6 +32,8 @@ class Matches:
         """The open executions that have an operation under way."""
         self.failed_rollback_ids: set[str] = set()
         """The executions that have failed with `SagaRollbackFailed` itself, so that a retry only finishes their rollback."""
+        self.unstarted_ids: set[str] = set()
+        """The children that never started, because their ids were taken."""
         self.missing: dict[int, DurableError] = {}
         """As in `Executions`."""
 
@@ -43,6 +46,8 @@ class Matches:
             for execution in page:
                 if execution.error is not None and execution.error.qualname == SagaRollbackFailed.__qualname__:
                     self.failed_rollback_ids.add(execution.workflow_id)
+                if is_unstarted_child(execution.error):
+                    self.unstarted_ids.add(execution.workflow_id)
             self.busy_ids |= page.doing.keys()
             self.missing |= page.missing
             if (before := page.more) is None:

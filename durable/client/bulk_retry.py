@@ -118,6 +118,8 @@ class BulkRetry:
 
     async def _check_child(self, child_id: str, parent_id: str) -> bool:
         """Return False for a child that is left to its parent. Raises `WorkflowError`, with advice, to refuse it."""
+        if child_id in self._matches.unstarted_ids:
+            raise WorkflowError(f"this child never started, because its id was taken. If its work is still to be done, {_BY_ID}")
         parent = self._parents.get(parent_id, _Parent())
         parent_matches = parent_id in self._matches.by_id
         address = self._addresses.get(child_id)

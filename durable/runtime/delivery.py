@@ -39,12 +39,20 @@ from durable.errors import (
     MailRefused,
     Overloaded,
     ReplayError,
-    WorkflowAlreadyExists,
     WorkflowError,
 )
 from durable.journal import failures, keys
 from durable.journal.entries import CANCEL, Address, Envelope, EnvelopeKind, Failure, Mail, Status
-from durable.runtime import creation, failure_log, manual_retry, message_acceptance, other_executions, purging, saga_waits
+from durable.runtime import (
+    creation,
+    failure_log,
+    manual_retry,
+    message_acceptance,
+    other_executions,
+    purging,
+    saga_waits,
+    unstarted_children,
+)
 from durable.runtime.execution import Execution
 from durable.runtime.executors.runner import CLEAN_UP_S
 from durable.runtime.mailbox import Mailbox, sender_row_key
@@ -199,16 +207,22 @@ class PostOffice:
         if not engine.still_runs(ownership):
             return  # the sender's new owner finds the row, and delivers it again
         sender_address = envelope.sender
+        forget_row = partial(self.forget, outbox_key)
+        is_unstarted = envelope.kind is EnvelopeKind.START and failures.is_unstarted_child(failure)
+        if failure is not None and is_unstarted and not unstarted_children.is_cancelled(engine, envelope):
+            forget_row = partial(unstarted_children.after_refusal, engine, outbox_key, envelope, failure)
         if envelope.kind in (EnvelopeKind.SEND, EnvelopeKind.STOP) or failure is not None:
             sender = engine.find(sender_address.workflow_id)
             if sender is not None and (sender.incarnation, sender.run) == (sender_address.incarnation, sender_address.run):
                 output_json = b"null" if failure is None else None
-                forget_row = partial(self.forget, outbox_key)
                 engine.answer(sender, Answer(sender_address.sequence_number, output_json, failure, forget_row))
                 return
         if failure is not None:
             self.unheard.report_refusal(sender_address, failure)
-        self.forget(outbox_key)
+        if is_unstarted:  # the parent may have handled an earlier copy of this answer, in a batch that is not durable yet
+            engine.batches.after(ownership.partition, forget_row)
+        else:
+            forget_row()
 
     def forget(self, outbox_key: bytes) -> None:
         """Delete the outbox row of an envelope that has done its work."""
@@ -363,15 +377,13 @@ class PostOffice:
                 start, is_saga_step=envelope.is_saga_step, is_detached=envelope.is_detached, keeps_decimals=envelope.keeps_decimals
             )
             execution = creation.create(engine, start, child_id, is_unused=not was_purged)
-            if envelope.is_cancelled:
+            if envelope.error is not None:
+                engine.fail_before_code(execution, envelope.error)
+            elif envelope.is_cancelled:
                 engine.answer(execution, Answer(CANCEL, on_recorded=lambda: None))
             engine.batches.after(execution.partition, on_answer, None)
             return None
-        id_taken_error = WorkflowAlreadyExists(
-            f"the id {child_id!r} of the child is taken by an execution that somebody else started, or that was purged less "
-            f"than an hour ago.{failure_log.NOTHING_LOST}"
-        )
-        return Unwritten(failures.record(id_taken_error))
+        return Unwritten(unstarted_children.refusal_of(engine, envelope, existing_start))
 
     def _accept_result(self, envelope: Envelope, on_answer: OnAnswer) -> Unwritten | None:
         target = envelope.target
@@ -392,6 +404,8 @@ class PostOffice:
         return None
 
     def _accept_cancel(self, envelope: Envelope, on_answer: OnAnswer) -> Unwritten | None:
+        if envelope.error is not None:  # see `unstarted_children`
+            return self._accept_start(envelope, on_answer)
         child = self._engine.find(envelope.receiver)
         sender = envelope.sender
         start = creation.start_of(self._engine, envelope.receiver) if child is not None else None

@@ -30,7 +30,8 @@ def report(engine: NodeState, execution: Execution, failure: Failure, batch: Par
     parent = start.parent if start else None
     is_detached = start is not None and bool(start.is_detached)
     depends_on_parent = is_detached and not (execution.may_be_awaited and has_waiters(engine, execution.workflow_id))
-    if depends_on_parent and parent is not None and _is_known_to_have_ended(engine, parent):
+    has_outlived_parent = depends_on_parent and parent is not None and _is_known_to_have_ended(engine, parent)
+    if has_outlived_parent or failures.is_unstarted_child(failure):
         parent = None
     batch.report(_log_failure, execution, parent, failure, execution.raised_error)
     return depends_on_parent and parent is not None
@@ -86,9 +87,10 @@ class Unheard:
             log.error(log_format, result.sender.workflow_id, result.receiver, headline)
 
     def report_refusal(self, parent: Address, refusal: Failure) -> None:
-        """Name one child of a run whose id is taken. A run may have thousands."""
+        """Name one child of a run that repeats an execution with its id. A run may have thousands."""
         is_schedule = parent.workflow_id.startswith(SCHEDULE_ID)  # a backfill takes the ids of its runs on purpose
-        if refusal.qualname == WorkflowAlreadyExists.__qualname__ and not is_schedule and self._is_new(parent):
+        is_repeat = refusal.qualname == WorkflowAlreadyExists.__qualname__ and not failures.is_unstarted_child(refusal)
+        if is_repeat and not is_schedule and self._is_new(parent):
             reason = refusal.message.removesuffix(NOTHING_LOST)
             log.warning("execution %r has ended without starting a child, and perhaps others: %s", parent.workflow_id, reason)
 

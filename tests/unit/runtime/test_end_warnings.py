@@ -60,8 +60,9 @@ async def forgets_message(ctx):
     ctx.send("nobody", "news")
 
 
-async def forgets_refused_child(ctx):
-    ctx.start(child, 1, "order")
+async def forgets_repeated_child(ctx):
+    ctx.start(child, 1, "shared").cancel()
+    ctx.start(child, 1, "shared")
 
 
 async def forgets_task(ctx):
@@ -101,7 +102,7 @@ async def handles_only_a_later_failure(ctx):
     (forgets_call, "CALL 'ends-charge' (entry 0), which failed: ValueError: card declined (test_end_warnings.py:"),
     (forgets_side_effect, "SIDE_EFFECT 'notes' (entry 0), which failed: ValueError"),
     (forgets_message, "SEND 'news' (entry 0), which failed: durable.errors.MailRefused"),
-    (forgets_refused_child, "CHILD 'ends-child' (entry 0), which failed: durable.errors.WorkflowAlreadyExists"),
+    (forgets_repeated_child, "CHILD 'ends-child' (entry 1), which failed: durable.errors.WorkflowAlreadyExists"),
     (forgets_task, "task 'remind', which failed: KeyError: 'no address' (test_end_warnings.py:"),
     (forgets_gather, "gather or other future, which failed: ValueError"),
     (forgets_kept_gather, "gather or other future, which failed: KeyError"),
