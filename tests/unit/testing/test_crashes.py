@@ -199,3 +199,32 @@ def test_crash_everywhere_detects_a_node_that_acts_before_it_records(monkeypatch
     monkeypatch.setitem(BEGIN, EntryType.CALL, hasty)
     report = crash_everywhere(order, 5)
     assert any("ran before its command was recorded" in problem for problem in report.problems), report
+
+
+@durable.workflow("crashes-chain")
+async def chain(ctx: Context, links: int) -> None:
+    await ctx.call(charge, links)
+    if links:
+        ctx.start(chain, links - 1, detached=True)
+
+
+def test_detached_children_and_theirs_are_waited_for() -> None:
+    assert not crash_everywhere(chain, 2).problems
+
+
+@durable.workflow("crashes-taken-id")
+async def starts_under_taken_id(ctx: Context, way: str) -> None:
+    await ctx.start(chain, 0, "taken")
+    if way in ("attached", "detached"):
+        ctx.start(chain, 1, "taken", detached=way == "detached")
+        return
+    child = ctx.start(chain, 1, "taken", detached=True)
+    await ctx.sleep(1)
+    if way == "caught":
+        with pytest.raises(durable.WorkflowAlreadyExists):
+            await child
+
+
+@pytest.mark.parametrize("way", ["attached", "detached", "kept", "caught"])
+def test_no_crash_adds_or_loses_the_record_of_a_child_that_never_started(way: str) -> None:
+    assert not crash_everywhere(starts_under_taken_id, way).problems
