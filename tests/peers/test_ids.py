@@ -292,3 +292,31 @@ def test_cli_reuses_ids_filters_by_label_and_manages_schedules(store, capsys):
     durable_("schedule", "nobody", "--end", code=1)
     for wrong in (["schedule", name, "ids-daily", "--cron", "x"], ["schedule", name, "--every", "5"], ["submit", "x", "--again"]):
         durable_(*wrong, code=2)
+
+
+@durable.workflow("ids-careless")
+async def careless(ctx: Context, child_id: str) -> None:
+    ctx.start(echo, 2, child_id, detached=True)
+
+
+def test_a_child_whose_id_is_taken_is_listed_as_failed_and_can_be_retried(store):
+    assert store.client.submit(echo, 1, "taken-by-other-work").result(PATIENCE_S) == 1
+    store.client.submit(careless, "taken-by-other-work", "careless").result(PATIENCE_S)
+    [record] = until(lambda: [each for each in store.client.list(status="FAILED") if each.parent == "careless"])
+    store.client.handle(record.workflow_id).retry()
+    assert store.client.handle(record.workflow_id).result(PATIENCE_S) == 2
+
+
+@durable.workflow("ids-large")
+async def large(ctx: Context, text: str) -> None:
+    pass
+
+
+def test_a_list_without_a_limit_has_every_execution_although_no_frame_holds_them_all(store, monkeypatch):
+    ids = [f"large-{number}" for number in range(120)]
+    for handle in store.client.submit_many(large, dict.fromkeys(ids, "x" * 10_000)):
+        handle.result(PATIENCE_S)
+    monkeypatch.setattr("durable.net.transports.links.LINK_FRAME_BYTES_MAX", 200_000)
+    listed = store.client.list(workflow=large.name)
+    assert sorted(each.workflow_id for each in listed) == sorted(ids)
+    assert listed.more is None
