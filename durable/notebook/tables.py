@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence, Sized
+from collections.abc import Iterable, Mapping, Sequence, Sized
 from typing import Any
 
 from durable.formatting import (
@@ -35,7 +35,7 @@ ROWS_MAX = 200
 
 def table(rows: Iterable[Any], *columns: str) -> Figure:
     """Show rows as a table with the given columns. If you give no columns, they are the keys of the first row, which must then be a
-    `dict`.
+    mapping. Otherwise this raises `TypeError`.
 
     Args:
         rows: mappings, tuples or objects.
@@ -47,7 +47,9 @@ def table(rows: Iterable[Any], *columns: str) -> Figure:
     charge     1
     """
     listed = list(rows)
-    head = list(columns) or (list(listed[0]) if listed and isinstance(listed[0], dict) else [])
+    if listed and not columns and not isinstance(listed[0], Mapping):
+        raise TypeError(f'a {type(listed[0]).__name__} has no keys, so name the columns, as in table(rows, "step", "runs")')
+    head = list(columns or (listed[0] if listed else ()))
     values = [[_cell(row, column, index) for index, column in enumerate(head)] for row in listed]
     numbers = frozenset(
         index
@@ -68,7 +70,7 @@ def _whole(words: str) -> str:
 
 
 def _cell(row: Any, column: str, index: int) -> Any:
-    if isinstance(row, dict):
+    if isinstance(row, Mapping):
         return row.get(column, "")
     return row[index] if isinstance(row, tuple | list) else getattr(row, column)
 

@@ -6,11 +6,11 @@ import asyncio
 import contextlib
 import inspect
 import json
-import logging
 import typing
 import xml.etree.ElementTree as ET
 from collections.abc import Iterator
 from datetime import timedelta
+from types import MappingProxyType
 from typing import Any
 
 import pytest
@@ -151,25 +151,31 @@ def test_awaiting_a_blocking_handle_says_what_to_do(orders: durable.Opening) -> 
     asyncio.run(main())
 
 
-def test_a_list_that_leaves_executions_out_says_so(orders: durable.Opening, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_list_that_leaves_executions_out_says_so(orders: durable.Opening) -> None:
     for number in range(99):
         orders.submit(approval, 60, f"a-{number}")
-    caplog.clear()
-    first = orders.list()
+    assert len(orders.list()) == 101
+    first = orders.list(limit=100)
     assert len(first) == 100
     assert first.more == first[-1].workflow_id
     assert "there are more: list(after=" in shown(first)
-    assert [record.levelno for record in caplog.records if "only the first 100" in record.getMessage()] == [logging.WARNING]
-    caplog.clear()
     rest = orders.list(after=first.more)
     assert len(rest) == 1
     assert rest.more is None
     assert orders.list(limit=101).more is None
     assert orders.list(limit=5).more
     assert orders.list(limit=0) == []
-    assert not caplog.records
     assert "latest(before=" in shown(orders.latest(5))
     assert "partitions 3-4 did not answer" in shown(Executions([], dict.fromkeys((3, 4), durable.NoQuorum(3, 1, 2))))
+
+
+def test_a_table_shows_any_mapping() -> None:
+    assert notebook.table([MappingProxyType({"step": "charge"})]).records == [{"step": "charge"}]
+
+
+def test_a_table_refuses_rows_without_columns() -> None:
+    with pytest.raises(TypeError, match="name the columns"):
+        notebook.table([("charge", 1)])
 
 
 def test_a_long_id_and_a_long_error_are_shown_whole(orders: durable.Opening) -> None:
