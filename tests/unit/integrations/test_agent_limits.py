@@ -1,4 +1,4 @@
-"""A limit on an agent holds, or the log says that it doesn't; and the manual's recipes for agents pay once."""
+"""A limit on an agent holds, or is refused; and the manual's recipes for agents pay once."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from support.memory_nodes import in_virtual_time
 
 pytest.importorskip("pydantic_ai", reason="agents need Pydantic AI (durable-book[pydantic-ai])")
 
-from pydantic_ai import Agent
+from pydantic_ai import Agent, Tool
 from pydantic_ai.concurrency import ConcurrencyLimit, ConcurrencyLimiter
 from pydantic_ai.exceptions import ModelRateLimitError, UserError
 from pydantic_ai.models.test import TestModel
@@ -54,92 +54,71 @@ def asking(*agents):
     return research
 
 
-@pytest.mark.parametrize("setting", ["max_concurrency", "max_tool_concurrency"])
-@in_virtual_time
-async def test_a_limiter_strands_no_execution_and_the_log_names_it_once(setting, caplog):
-    research = asking(Browser().agent(**{setting: ConcurrencyLimiter(2)}))
-    async with durable.open("memory:") as runtime:
-        handles = [await runtime.submit(research) for _ in range(6)]
-        assert [await handle.result(7200) for handle in handles] == [1] * 6
-    [line] = caplog.messages
-    assert line.startswith(f"{setting} of the agent 'reader' counts in each execution separately")
+class OwnLimiter(ConcurrencyLimiter):
+    pass
+
+
+@pytest.mark.parametrize(
+    ("setting", "limit"),
+    [
+        ("max_concurrency", 2),
+        ("max_concurrency", ConcurrencyLimit(2, max_queued=0)),
+        ("max_concurrency", OwnLimiter(2)),
+        ("max_tool_concurrency", ConcurrencyLimiter(2)),
+    ],
+)
+def test_a_limit_that_executions_would_share_is_refused_with_the_limit_to_write(setting, limit):
+    with pytest.raises(UserError, match=rf"'reader' has {setting}.*durable\.Limit\(at_once=2\)"):
+        Browser().agent(**{setting: limit})
 
 
 @in_virtual_time
-async def test_a_limiter_that_two_agents_share_holds_within_one_execution():
+async def test_a_number_of_tools_holds_in_each_run():
     browser = Browser()
-    limiter = ConcurrencyLimiter(1)
-    research = asking(*(browser.agent(name, max_concurrency=limiter) for name in ("a", "b", "c")))
-    async with durable.open("memory:") as runtime:
-        assert await (await runtime.submit(research)) == 3
-    assert browser.users_max == 1
-
-
-@in_virtual_time
-async def test_a_limiter_still_holds_outside_of_workflows(caplog):
-    browser = Browser()
-    agent = browser.agent(max_concurrency=2)
-    await asyncio.gather(*(agent.run("Why?") for _ in range(5)))
-    assert browser.users_max == 2
-    assert caplog.messages == []
-
-
-@in_virtual_time
-async def test_a_journal_that_was_recorded_under_the_shared_limiter_replays(monkeypatch):
-    research = asking(*[Browser().agent(max_concurrency=1)] * 3)
-    async with durable.open("memory:") as runtime:
-        with monkeypatch.context() as as_released:
-            as_released.delattr(Agent, "_concurrency_limiter")
-            handle = await runtime.submit(research)
-            await asyncio.sleep(600)
-        assert await handle.result(7200) == 3
-
-
-@in_virtual_time
-async def test_a_full_queue_is_refused_within_one_execution():
-    research = asking(*[Browser().agent(max_concurrency=ConcurrencyLimit(1, max_queued=1))] * 3)
-    async with durable.open("memory:") as runtime:
-        with pytest.raises(durable.WorkflowFailed, match="exceeds max_queued"):
-            await (await runtime.submit(research))
-
-
-@in_virtual_time
-async def test_a_limiter_without_a_queue_still_refuses_the_runs_of_other_executions():
-    research = asking(Browser().agent(max_concurrency=ConcurrencyLimit(1, max_queued=0)))
-    async with durable.open("memory:") as runtime:
-        await runtime.submit(research)
-        with pytest.raises(durable.WorkflowFailed, match="exceeds max_queued"):
-            await (await runtime.submit(research))
-
-
-@in_virtual_time
-async def test_a_nested_run_gets_pydantic_ais_error_instead_of_waiting():
-    agent = Browser().agent(max_concurrency=1)
-
-    @durable.workflow
-    async def nested(ctx: durable.Context) -> None:
-        async with agent.iter("Why?"):
-            await agent.run("And why that?")
-
-    async with durable.open("memory:") as runtime:
-        with pytest.raises(durable.WorkflowFailed, match="already holds a slot"):
-            await (await runtime.submit(nested))
-
-
-@in_virtual_time
-async def test_a_limiter_of_ones_own_is_used_as_it_is_with_a_warning(caplog):
-    class Counting(ConcurrencyLimiter):
-        runs = 0
-
-        def release(self):
-            self.runs += 1
-            super().release()
-
-    research = asking(Browser().agent(max_concurrency=(limiter := Counting(1))))
+    tools = [Tool(browser.search, name=name) for name in ("web", "news", "maps")]
+    research = asking(Agent(TestModel(), name="reader", tools=tools, capabilities=[Durability()], max_tool_concurrency=2))
     async with durable.open("memory:") as runtime:
         await (await runtime.submit(research))
-    assert limiter.runs
-    assert "of your own class" in caplog.text
+    assert browser.users_max == 2
+
+
+@in_virtual_time
+async def test_an_agent_that_a_workflow_makes_keeps_its_limit():
+    browser = Browser()
+
+    @durable.workflow
+    async def research(ctx: durable.Context) -> None:
+        agent = browser.agent(max_concurrency=2)
+        await asyncio.gather(*(agent.run("Why?") for _ in range(5)))
+
+    async with durable.open("memory:") as runtime:
+        await (await runtime.submit(research))
+    assert browser.users_max == 2
+
+
+@in_virtual_time
+async def test_a_semaphore_continues_a_journal_that_was_recorded_under_max_concurrency(monkeypatch):
+    with monkeypatch.context() as as_released:
+        as_released.setattr("durable.pydantic_ai._refuse_limiters", lambda _: None)
+        limited = asking(*[Browser().agent(max_concurrency=1)] * 3)
+    agent = Browser().agent()
+    async with durable.open("memory:") as runtime:
+        handle = await runtime.submit(limited)
+        await asyncio.sleep(600)
+
+        @durable.workflow
+        async def research(ctx: durable.Context) -> int:
+            turns = asyncio.Semaphore(1)
+
+            async def ask() -> None:
+                async with turns:
+                    await agent.run("Why?")
+
+            await asyncio.gather(ask(), ask(), ask())
+            await ctx.sleep(3600)
+            return 4
+
+        assert await handle.result(7200) == 4
 
 
 @in_virtual_time
