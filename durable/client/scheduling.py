@@ -48,7 +48,7 @@ async def versions_needed(desk: Desk, executions: Sequence[WorkflowMetadata]) ->
     for one, latest_json in zip(executions, await _latest_plans(desk, executions), strict=True):
         plan = Bookmark.of(one, latest_json).plan
         input_json = plan.input_at(Timetable().label(one.updated_at // 1000), "UTC")  # any time fits if this one does
-        _, version, _ = REGISTRY.for_new_run(plan.workflow, plan.module, plan.version, input_json, newest=True)
+        _, version, _ = REGISTRY.for_new_run(plan.workflow, plan.module, plan.version, input_json)
         found.append(VersionInUse(plan.workflow, version, 1, one.workflow_id, one.created_at))
     return found
 

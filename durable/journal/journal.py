@@ -4,7 +4,7 @@ Every journal has these invariants:
 
 1. Row 0 is the `Start`, and there is no other.
 2. Rows are appended, and never changed or removed while the run lasts. A retry may rewrite a run that has ended, and the
-   start is rewritten if a higher version continues the run, or if the classes in its input are settled.
+   start is rewritten if its version, or the classes in its input, are settled when the code begins.
 3. Commands are numbered 0, 1, 2, … in the order of their rows.
 4. A completion comes after the command that it answers, and a command has at most one. Only a compensation that a retry has
    reopened gets a second: see `Start.reopened_compensations`.

@@ -1,6 +1,6 @@
 """Resumes executions when the code that they need is registered.
 
-An execution waits if its workflow is not registered here, or only in lower versions. It stops if the code does not match its
+An execution waits if its workflow is not registered here, or only in other versions. It stops if the code does not match its
 journal. Either may be able to continue with the next definition of that name, from a late import or a notebook cell that is run
 again. An execution that has stopped at a value of a missing type continues when that type is registered.
 """
@@ -50,13 +50,13 @@ class LateCode:
         )
 
     def missing_workflows(self) -> list[str]:
-        """Like `unregistered_workflows`, and also those that are registered only in a lower version than an execution needs."""
+        """Like `unregistered_workflows`, and also those that are registered only in other versions than an execution needs."""
         live_executions = self._engine.live
         missing_names = set(self.unregistered_workflows())
         for workflow_name in self._waiting_ids_by_workflow.keys() & REGISTRY.workflows.keys():
             waiting_ids = self._waiting_ids_by_workflow[workflow_name]
             starts = (live_executions[workflow_id].start for workflow_id in waiting_ids if workflow_id in live_executions)
-            if any(start is not None and start.version > REGISTRY.workflows[workflow_name].version for start in starts):
+            if any(start is not None and not REGISTRY.has(workflow_name, start.module, start.version) for start in starts):
                 missing_names.add(workflow_name)
         return sorted(missing_names)
 

@@ -18,6 +18,7 @@ from weakref import WeakKeyDictionary, WeakSet
 from durable.errors import NotAllowedHere
 from durable.workflows.function_definition import Function
 from durable.workflows.registry import REGISTRY
+from durable.workflows.signatures import resolve_name
 
 log = logging.getLogger("durable")
 
@@ -39,14 +40,14 @@ def warn(engine: object) -> None:
 
 def check(engine: object, workflow: str, module: str, version: int | None) -> None:
     """Raise `NotAllowedHere` if every successful run of this workflow would call a function that the engine cannot run."""
-    if not REQUIREMENTS or not REGISTRY.has(workflow, module, version or 0):
+    if not REQUIREMENTS or not REGISTRY.has(workflow, module, version):
         return
     body = inspect.unwrap(REGISTRY.workflow(workflow, module, version).body)
     if not inspect.isfunction(body):
         return
     for root_name, *attributes in _always_called_names(body):
         is_local_variable = root_name in body.__code__.co_varnames
-        callee = None if is_local_variable else _resolve_name(body, root_name)
+        callee = None if is_local_variable else resolve_name(body, root_name)
         for attribute in attributes:
             callee = getattr(callee, attribute, None) if inspect.ismodule(callee) else None
         if isinstance(callee, Function) and (problem := _describe_problem(engine, callee)):
@@ -58,16 +59,6 @@ def _describe_problem(engine: object, function: Function[..., Any]) -> str:
     if is_faked or function not in REQUIREMENTS:
         return ""
     return REQUIREMENTS[function](engine)
-
-
-def _resolve_name(body: Any, name: str) -> object:
-    if name not in body.__code__.co_freevars:
-        return body.__globals__.get(name)
-    cell = body.__closure__[body.__code__.co_freevars.index(name)]
-    try:
-        return cell.cell_contents
-    except ValueError:  # not assigned yet
-        return None
 
 
 @lru_cache(maxsize=1024)

@@ -147,7 +147,7 @@ class RunHistory:
         start = self._rows[0]
         assert isinstance(start, Start)
         try:
-            workflow = REGISTRY.workflow(start.workflow, start.module)
+            workflow = REGISTRY.workflow(start.workflow, start.module, start.version)
         except NotRegistered:
             return True
         return may_contain(workflow, lambda code: "saga" in code.co_names)

@@ -105,6 +105,17 @@ def names_at_decorator() -> tuple[Mapping[str, Any], Mapping[str, Any]]:
     return local_names, frame.f_globals
 
 
+def resolve_name(body: Any, name: str) -> object:
+    """Return the value that a name has around a function, in its closure or its module. None if it has no value yet."""
+    if name not in body.__code__.co_freevars:
+        return body.__globals__.get(name)
+    cell = body.__closure__[body.__code__.co_freevars.index(name)]
+    try:
+        return cell.cell_contents
+    except ValueError:  # not assigned yet
+        return None
+
+
 def module_of(body: Any, registered_by: Mapping[str, Any]) -> tuple[str, str]:
     """Return the module that a callable belongs to: the name that it runs under, and the name that it can be imported by.
 

@@ -57,6 +57,19 @@ def test_submits_wait_for_a_worker_in_order(db: Schema) -> None:
             assert late.metadata().times_out_at < late.metadata().created_at
 
 
+def test_a_submit_by_name_takes_the_version_that_arrives_later(db: Schema) -> None:
+    async def late(ctx: Context) -> str:
+        return "done"
+
+    with durable.connect(db.url) as client:
+        handle = client.submit("submits-deployed-late")
+        with durable.open(db.url):
+            wait_for(lambda: handle.status() is Status.WAITING, "it waits for its code")
+            durable.workflow("submits-deployed-late", version=3)(late)
+            assert handle.result(90) == "done"
+            assert handle.metadata().version == 3
+
+
 def test_an_id_is_used_again_in_the_callers_transaction(db: Schema) -> None:
     here = {"schema": db.name}
     with durable.open(db.url), db.server.connect() as connection:

@@ -46,6 +46,7 @@ def try_admit(engine: NodeState, execution: Execution) -> bool:
     assert start is not None
     if not _has_yet_to_begin(engine, execution, start) or start.begins_at > execution.now_ms():
         return True
+    start = REGISTRY.with_late_version(start)  # the execution records it when its code begins
     workflow = REGISTRY.workflow(start.workflow, start.module, start.version)
     if execution.has_pending_cancel and workflow.limits:
         return False

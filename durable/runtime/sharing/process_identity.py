@@ -29,7 +29,7 @@ def own_card(card_id: str = "", host: bool | None = None, has_keyring: bool = Fa
         may_host=host is not False,
         told=host is True,
         workflows={name: workflow.version for name, workflow in workflows.items()},
-        versions=frozenset((name, version) for name in workflows for version in REGISTRY.versions(name)),
+        versions=frozenset((name, version) for name in workflows for version in REGISTRY.version_numbers(name)),
         changed=_changed_files(),
         has_keyring=has_keyring,
         release=durable.__version__,

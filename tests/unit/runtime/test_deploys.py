@@ -24,7 +24,7 @@ HOUR = 3_600
 DONE: list[str] = []
 DEFINED: dict[int, Any] = {}
 """The last definition of each version, registered or not."""
-BAD_DEPLOYS = {"missing": (), "rolled back": (1,), "diverged": (-2,)}
+BAD_DEPLOYS = {"missing": (), "rolled back": (1,), "retired": (3,), "diverged": (-2,)}
 
 
 @pytest.fixture(autouse=True)
@@ -176,42 +176,53 @@ async def test_execution_never_runs_on_a_lower_version_than_its_own(limit: Any, 
         assert [await handle for handle in handles] == [2] * 6
 
 
+@pytest.mark.parametrize("limit", [None, durable.Limit(at_once=9)])
 @in_virtual_time
-async def test_a_higher_version_is_recorded_once_it_has_added_to_the_journal() -> None:
-    deploy(1)
+async def test_execution_waits_for_its_deleted_version(limit: Any, caplog: pytest.LogCaptureFixture) -> None:
+    deploy(2, limit=limit)
     async with await opened(InMemoryStore.open(), park_after=0) as node:
-        replayed = await node.submit(ORDER)
-        continued = await node.submit(ORDER)
+        await node.submit(ORDER, workflow_id="begun")
+        await node.submit(ORDER, workflow_id="delayed", delay=60)
         await asyncio.sleep(1)
-        deploy(2)
-        await replayed.send("another channel")
-        await continued.send("go", "ship")
-        await asyncio.sleep(1)
-        deploy(1, 2)
-        for handle in (replayed, continued):
+        deploy(3, limit=limit)
+        await node.submit(DEFINED[2], workflow_id="new")  # as a client with the old release would
+        await node.submit(parent)
+        await asyncio.sleep(HOUR)
+        handles = [node.handle(workflow_id) for workflow_id in ("begun", "delayed", "new", "order")]
+        for handle in handles:
             await handle.send("go")
-        assert [(await each, (await each.metadata()).version) for each in (replayed, continued)] == [(1, 1), (2, 2)]
+        await asyncio.sleep(HOUR)
+        assert DONE == ["charge"]
+        assert f"@durable.workflow({ORDER!r}, version=2)" in caplog.text
+        assert [(one.version, one.executions) for one in await node.versions() if one.workflow == ORDER] == [(2, 4)]
+        assert [worker.lacks for worker in await node.workers()] == [[ORDER]]
+        deploy(2, 3, limit=limit)
+        assert [await handle for handle in handles] == [2] * 4
 
 
+@pytest.mark.parametrize("limit", [None, durable.Limit(at_once=9)])
+@pytest.mark.parametrize("restarts", [False, True])
 @in_virtual_time
-async def test_the_log_says_once_that_executions_of_a_deleted_version_continue_on_a_newer_one(
-    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(REGISTRY, "_logged_warnings", set())
+async def test_a_run_that_was_meant_for_the_newest_version_takes_it_when_the_code_arrives(limit: Any, restarts: bool) -> None:
     deploy(1)
-    async with await opened(InMemoryStore.open(), park_after=0) as node:
-        kept, *moved = [await node.submit(ORDER) for _ in range(4)]
-        await asyncio.sleep(1)
-        deploy(1, 2)
-        await kept.send("go")
-        assert await kept == 1
-        assert caplog.messages == []
-        deploy(2)
-        for handle in moved:
+    node = await opened(store := InMemoryStore.open(), park_after=0)
+    retried = await node.submit(ORDER)
+    await node.schedule("s", ORDER, every=HOUR)
+    await retried.terminate()
+    deploy()
+    await retried.retry(from_start=True, force=True)
+    await node._desk.ask(Submit(ORDER, 1, b"null", "by name"))  # as PostgreSQL hands it to a worker without the code
+    await asyncio.sleep(HOUR + 1)
+    if restarts:
+        await node.close()
+    deploy(3, limit=limit)
+    async with await opened(store, park_after=0) if restarts else node as node:
+        await asyncio.sleep(60)
+        deploy(3, 4, limit=limit)
+        handles = [node.handle(one.workflow_id) for one in await node.list(workflow=ORDER)]
+        for handle in handles:
             await handle.send("go")
-            assert await handle == 2
-    [warning] = caplog.messages
-    assert f"version 1 of the workflow {ORDER!r} is not registered, so its executions continue on version 2" in warning
+        assert [await handle.result(60) for handle in handles] == [3] * 3
 
 
 @durable.workflow("deploys-keyed", limit=durable.Limit(at_once=1, key=lambda number: 1 // number))
