@@ -158,6 +158,12 @@ def class_name(error_class: type[BaseException]) -> str:
     return f"{error_class.__module__}.{error_class.__qualname__}"
 
 
+def repeats_any_error(policy: RetryPolicy) -> bool:
+    """Whether a policy runs a function again after an error that its author has not picked. ``once=True`` forbids that."""
+    excludes_every_error = Exception in policy.no_retry or BaseException in policy.no_retry
+    return policy.max_attempts != 1 and policy.retry_if is None and not excludes_every_error
+
+
 def checked_policy(subject: str, retry: Any) -> RetryPolicy | None:
     """Return the policy, or None if there is none. Raises `TypeError` for anything else: 3 may mean three attempts, or three
     more."""

@@ -104,7 +104,7 @@ async def test_a_diverged_execution_can_be_terminated_and_takes_its_timers_and_c
     @workflow("stops-family")
     async def family(ctx: Context) -> None:
         ctx.start(echo, workflow_id="s11-child")
-        ctx.sleep(3600)
+        _ = ctx.sleep(3600)
         await ctx.receive(variant[0])
 
     async with await open_node(park_after=0.0) as runtime:

@@ -63,7 +63,7 @@ async def test_a_schedule_runs_ends_and_begins_again(monkeypatch: pytest.MonkeyP
 async def test_try_again_is_not_an_attempt(once: bool) -> None:
     errors = [TryAgain(0), TryAgain(0.01), OSError(), TryAgain(0.01)]
 
-    @function("later-body", retry=RetryPolicy(max_attempts=2, initial_delay=0.001), once=once)
+    @function("later-body", retry=RetryPolicy(max_attempts=2, initial_delay=0.001, retry_if=lambda _: True), once=once)
     async def body() -> int:
         if errors:
             raise errors.pop(0)

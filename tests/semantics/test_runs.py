@@ -168,7 +168,7 @@ async def test_calls_that_a_run_leaves_behind_hold_no_slot() -> None:
 
     @workflow("runs-leaver")
     async def leaver(ctx: Context, run: int = 0) -> int:
-        ctx.call(left, run)
+        _ = ctx.call(left, run)
         if run < 5:
             ctx.continue_as_new(run + 1)
         return await ctx.receive("end", int)
@@ -200,7 +200,7 @@ async def test_a_timer_that_a_run_leaves_behind_does_not_wake_the_next() -> None
     async def leaver(ctx: Context, run: int = 0) -> float:
         began = ctx.now()
         if run == 0:
-            ctx.sleep(1)
+            _ = ctx.sleep(1)
             ctx.continue_as_new(1)
         await ctx.sleep(5)
         return (ctx.now() - began).total_seconds()

@@ -296,7 +296,9 @@ async def test_a_finally_block_that_raises_while_it_is_parked_stops_nothing() ->
 async def test_a_once_function_that_waits_for_its_next_attempt_is_not_unknown_after_a_crash(delay_s: float) -> None:
     tries: list[int] = []
 
-    @function("stops-once", once=True, retry=RetryPolicy(initial_delay=delay_s, jitter=0.0, max_attempts=3))
+    @function(
+        "stops-once", once=True, retry=RetryPolicy(initial_delay=delay_s, jitter=0.0, max_attempts=3, retry_if=lambda _: True)
+    )
     async def body() -> int:
         tries.append(1)
         if len(tries) == 1:
@@ -324,7 +326,11 @@ async def test_a_once_function_that_began_its_next_attempt_is_unknown_on_a_clock
     """Whether an attempt has begun is not for the clock to say: another machine's may be behind, or this one's be set back."""
     gate = Gate()
 
-    @function(f"stops-once-behind-{delay_s}", once=True, retry=RetryPolicy(initial_delay=delay_s, jitter=0.0, max_attempts=3))
+    @function(
+        f"stops-once-behind-{delay_s}",
+        once=True,
+        retry=RetryPolicy(initial_delay=delay_s, jitter=0.0, max_attempts=3, retry_if=lambda _: True),
+    )
     async def body() -> int:
         if current_call().attempt == 1:
             raise ValueError("refused, for certain")

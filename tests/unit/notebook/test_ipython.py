@@ -43,6 +43,7 @@ runtime = await durable.open("memory:")""",
     "await nothing": "await handle.cancel()",
     "forget await": "runtime.list()",
     "use a coroutine": "runtime.submit(share, 1).result()",
+    "certain mistake": "@durable.workflow\nasync def ship(c):\n    if c.receive('approval'): pass",
     "own error": "import json\njson.loads('{')",
     "configured": "import logging\nlogging.basicConfig()\nlist(orders.submit(share, 1, 'logged').follow()); orders.totals();",
 }
@@ -101,3 +102,7 @@ def test_the_readers_own_errors_and_logging_are_left_alone(shown: dict[str, str]
     assert "json/decoder.py" in shown["own error"]
     assert shown["configured"].count("execution 'logged'") == 1
     assert "Traceback" in shown["configured"]
+
+
+def test_a_certain_mistake_in_a_cell_is_refused_with_its_line_and_its_edit(shown: dict[str, str]) -> None:
+    assert re.search(r"workflow 'ship', line 3: .* Write `await c.receive\('approval'\)`", shown["certain mistake"])

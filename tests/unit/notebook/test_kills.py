@@ -231,7 +231,7 @@ async def awkward(ctx: Context, how: tuple[str, str]) -> None:
         case "timeout":
             await ctx.call(dawdle)
         case "forgotten await":
-            ctx.call(hang)
+            _ = ctx.call(hang)
         case "failure":
             raise KeyError("a typo")
 

@@ -49,11 +49,11 @@ async def run(code, caplog):
 
 
 async def forgets_call(ctx):
-    ctx.call(charge)
+    _ = ctx.call(charge)
 
 
 async def forgets_side_effect(ctx):
-    ctx.side_effect("notes", charge.body)
+    _ = ctx.side_effect("notes", charge.body)
 
 
 async def forgets_message(ctx):
@@ -93,7 +93,7 @@ async def cancels_dead_task(ctx):
 
 
 async def handles_only_a_later_failure(ctx):
-    ctx.call(charge)
+    _ = ctx.call(charge)
     with suppress(ValueError):
         await ctx.call(charge, 5)
 
@@ -204,7 +204,7 @@ async def test_three_failures_are_named_and_the_others_counted(call_count, last_
     async def code(ctx):
         ctx.start(child)  # its failure has its own line, and is not counted
         for _ in range(call_count):
-            ctx.call(charge)
+            _ = ctx.call(charge)
 
     _, warnings = await run(code, caplog)
     assert all("card declined" in warning for warning in warnings[:3])
@@ -224,7 +224,7 @@ async def test_failed_child_has_only_its_own_line(caplog):
 async def test_failure_during_a_pause_is_logged_although_only_a_replay_sees_it(caplog):
     @workflow("ends-paused")
     async def order(ctx) -> None:
-        ctx.call(charge, 5)
+        _ = ctx.call(charge, 5)
         await ctx.side_effect("slow", lambda: asyncio.sleep(6))
 
     async with await open_node() as node:
@@ -241,7 +241,7 @@ async def test_failure_during_a_pause_is_logged_although_only_a_replay_sees_it(c
 async def test_each_run_logs_its_own_failures(caplog):
     @workflow("ends-endless")
     async def order(ctx, runs_left: int) -> None:
-        ctx.call(charge)
+        _ = ctx.call(charge)
         await ctx.sleep(60)
         if runs_left:
             ctx.continue_as_new(runs_left - 1)

@@ -227,7 +227,7 @@ async def test_a_rate_holds_across_a_restart(crash: bool, down_s: int, then: int
 async def test_no_permit_is_lost_whatever_happens_to_the_callers(config: dict[str, Any], once: bool) -> None:
     limits = [Limit(at_once=2, per_second=3), Limit(at_once=1, key=lambda n: n % 3)]
     raises = {n: OSError() if n % 2 else TryAgain(n % 3) for n in range(3, 60, 5)}
-    service = Service(0.5, raises, limit=limits, once=once, retry=RetryPolicy())
+    service = Service(0.5, raises, limit=limits, once=once, retry=RetryPolicy(retry_if=lambda _: True))
     random = Random(1)
 
     @workflow("limits-impatient")

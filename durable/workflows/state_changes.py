@@ -1,0 +1,62 @@
+"""Finds the statements that change a value inside ``ctx.state``, such as ``ctx.state["items"].append(item)``.
+
+Each read of the state returns a copy, so such a change is lost. A copy that the code keeps, or a result that it uses, may be meant
+as it is, and is not reported.
+"""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Iterator
+
+MUTATORS = {
+    *("append", "extend", "insert", "remove", "pop", "clear", "sort", "reverse"),
+    *("update", "setdefault", "popitem", "add", "discard"),
+}
+"""The methods that change a list, a dict or a set."""
+
+
+def lost_changes(workflow: ast.AsyncFunctionDef, context_name: str) -> Iterator[tuple[int, str]]:
+    """Yield the line of each such statement, and a message with the edit."""
+    for statement in ast.walk(workflow):
+        for changed_value in _changed_values(statement):
+            if found := _read_of_state(changed_value, f"{context_name}.state"):
+                read, key = found
+                assignment = f"{context_name}.state[{ast.unparse(key)}] = changed"
+                edit = ast.unparse(statement).replace(ast.unparse(read), "changed", 1)
+                yield read.lineno, (
+                    f"`{ast.unparse(statement)}` changes a copy, so the change is lost. Assign the value again:\n"
+                    f"    changed = {ast.unparse(read)}\n    {edit}\n    {assignment}\n"
+                    f'If unfinished executions have passed this line, assign only under `if {context_name}.patched("assign"):`.'
+                )  # fmt: skip
+
+
+def _changed_values(statement: ast.AST) -> Iterator[ast.expr]:
+    match statement:
+        case ast.Expr(ast.Call(ast.Attribute(value, method))) if method in MUTATORS:
+            yield value
+        case ast.Assign(targets) | ast.Delete(targets):
+            yield from (target.value for target in targets if isinstance(target, ast.Subscript | ast.Attribute))
+        case ast.AugAssign(ast.Subscript(value) | ast.Attribute(value)):
+            yield value
+
+
+def _read_of_state(value: ast.expr, state_name: str) -> tuple[ast.expr, ast.expr] | None:
+    """If ``value`` is certainly a copy from the state, or a part of one, return the read that made the copy, and its key."""
+    match value:
+        case ast.Attribute(container):
+            return _read_of_state(container, state_name)
+        case ast.Subscript(container, key):
+            pass
+        case ast.Call(ast.Attribute(container, "get" | "setdefault"), [key, *others], keywords):
+            defaults = [*others[:1], *(keyword.value for keyword in keywords if keyword.arg != "type")]
+            if not all(map(_is_literal, defaults)):
+                return None  # a default is returned itself, and the code may hold on to it
+        case _:
+            return None
+    return (value, key) if ast.unparse(container) == state_name else _read_of_state(container, state_name)
+
+
+def _is_literal(node: ast.expr) -> bool:
+    """Whether the expression makes a new value without any variable, as ``[]`` and ``set()`` do."""
+    return all(each.id in ("list", "dict", "set") for each in ast.walk(node) if isinstance(each, ast.Name))
