@@ -80,7 +80,7 @@ def unmarked_json(value, hint):
     ({NOON: PRICE}, dict[datetime, Any]), ((NOON, PRICE), tuple[datetime, Any]), ([math.inf, PRICE], Any),
     ((Vat.STANDARD, PRICE), tuple[Vat, Any]), ((GiftLine("1", PRICE, PRICE), PRICE), tuple[Line, Any]),
     (collections.Counter(tea=PRICE), collections.Counter),
-], ids=repr)  # fmt: skip
+])  # fmt: skip
 def test_decimal_comes_back_and_only_its_mark_is_new(value, hint):
     data = value_type(hint).encode(value)
     assert repr(value_type(hint).decode(data)) == repr(value)
@@ -92,7 +92,7 @@ def test_decimal_comes_back_and_only_its_mark_is_new(value, hint):
     (Line("1", PRICE), {"code": "1", "price": PRICE}), (Pair("1", PRICE), ["1", PRICE]), (Checked(PRICE), {"amount": PRICE}),
     (GiftLine("1", PRICE, PRICE), {"code": "1", "price": PRICE, "wrapping": PRICE}), (Vat.STANDARD, Decimal("0.19")),
     ({PRICE, Decimal(2), "3"}, [PRICE, Decimal(2), "3"]), ({date(2030, 1, 1): PRICE}, {"2030-01-01": PRICE}),
-], ids=repr)  # fmt: skip
+])  # fmt: skip
 def test_undeclared_record_becomes_plain_json_and_keeps_its_decimals(value, plain):
     assert ANY.decode(ANY.encode(value)) == plain
     assert ANY.decode(encode_value(value)) == plain
@@ -104,7 +104,7 @@ def test_undeclared_record_becomes_plain_json_and_keeps_its_decimals(value, plai
     ({PRICE: PRICE}, dict[Decimal, str], {PRICE: "12.50"}),
     ([PRICE, PRICE], tuple[msgspec.Raw, Any], (msgspec.Raw(b'"12.50"'), PRICE)),
     ({"code": PRICE, "anything": PRICE}, Row, {"code": "12.50", "anything": PRICE}),
-], ids=repr)  # fmt: skip
+])  # fmt: skip
 def test_declared_type_of_the_reader_decides(message, hint, expected):
     assert value_type(hint).decode(encode_value(message)) == expected
 
