@@ -1,9 +1,7 @@
-"""The idempotency key of a call, which fits an HTTP header and 255 characters (Stripe's limit) whatever the workflow id is.
+"""Makes an idempotency key fit an HTTP header and 255 characters, which is Stripe's limit, whatever the workflow id is.
 
->>> key_of("order-7", b"01234567", 0, 4, ENCODING)
-'order-7:3031323334353637:0:4'
->>> key_of("order-müller", b"01234567", 0, 4, encoding_for("order-müller"))
-'52edf3c7fd48918b3e395336c61d0b88:3031323334353637:0:4'
+>>> [stand_in_for(workflow_id, encoding_for(workflow_id)) for workflow_id in ("order-7", "order-müller")]
+['order-7', '52edf3c7fd48918b3e395336c61d0b88']
 """
 
 from __future__ import annotations
@@ -16,11 +14,11 @@ _ID_LENGTH_MAX = 220
 """It leaves 35 of the 255 characters to the rest of a key."""
 
 
-def key_of(workflow_id: str, incarnation: bytes, run: int, sequence_number: int, encoding: int) -> str:
-    """Return the key of a call in a run of this encoding. Banks and ``durable.outputs`` remember keys, so none may ever change."""
-    if encoding >= HASHED_KEYS and not _fits_header(workflow_id):
-        workflow_id = sha256(workflow_id.encode()).hexdigest()[:32]
-    return f"{workflow_id}:{incarnation.hex()}:{run}:{sequence_number}"
+def stand_in_for(workflow_id: str, encoding: int) -> str:
+    """Return what the keys of a run with this encoding begin with. Banks remember keys, so this may never change."""
+    if encoding < HASHED_KEYS or _fits_header(workflow_id):
+        return workflow_id
+    return sha256(workflow_id.encode()).hexdigest()[:32]
 
 
 def encoding_for(workflow_id: str, encoding: int = ENCODING) -> int:
