@@ -1,7 +1,7 @@
 """Finds the statements that change a value inside ``ctx.state``, such as ``ctx.state["items"].append(item)``.
 
-Each read of the state returns a copy, so such a change is lost. A copy that the code keeps, or a result that it uses, may be meant
-as it is, and is not reported.
+Each read of the state returns a copy, so such a change is lost. A copy that the code uses afterwards, or a result that it uses,
+may be meant as it is, and is not reported.
 """
 
 from __future__ import annotations
@@ -26,9 +26,32 @@ def lost_changes(workflow: ast.AsyncFunctionDef, context_name: str) -> Iterator[
                 edit = ast.unparse(statement).replace(ast.unparse(read), "changed", 1)
                 yield read.lineno, (
                     f"`{ast.unparse(statement)}` changes a copy, so the change is lost. Assign the value again:\n"
-                    f"    changed = {ast.unparse(read)}\n    {edit}\n    {assignment}\n"
-                    f'If unfinished executions have passed this line, assign only under `if {context_name}.patched("assign"):`.'
+                    f"    changed = {ast.unparse(read)}\n    {edit}\n    {assignment}\n{_for_open_executions(context_name)}"
                 )  # fmt: skip
+    yield from _copies_that_are_only_changed(workflow, context_name)
+
+
+def _copies_that_are_only_changed(workflow: ast.AsyncFunctionDef, context_name: str) -> Iterator[tuple[int, str]]:
+    """Find a variable that gets a value from the state, and is then changed, but never looked at or assigned back."""
+    changed_values = {value for statement in ast.walk(workflow) for value in _changed_values(statement)}
+    for statement in ast.walk(workflow):
+        match statement:
+            case ast.Assign([ast.Name(name) as target], value) if found := _read_of_state(value, f"{context_name}.state"):
+                read, key = found
+                uses = {node for node in ast.walk(workflow) if node is not target and _mentions(node, name)}
+                if read is value and uses and uses <= changed_values:
+                    yield statement.lineno, (
+                        f"`{ast.unparse(statement)}` makes a copy, so the change to it is lost. After the change, write "
+                        f"`{context_name}.state[{ast.unparse(key)}] = {name}`.\n{_for_open_executions(context_name)}"
+                    )  # fmt: skip
+
+
+def _mentions(node: ast.AST, name: str) -> bool:
+    return name in node.names if isinstance(node, ast.Global | ast.Nonlocal) else isinstance(node, ast.Name) and node.id == name
+
+
+def _for_open_executions(context_name: str) -> str:
+    return f'If unfinished executions have passed this line, assign only under `if {context_name}.patched("assign"):`.'
 
 
 def _changed_values(statement: ast.AST) -> Iterator[ast.expr]:

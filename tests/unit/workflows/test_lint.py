@@ -188,6 +188,17 @@ def test_a_change_inside_a_value_of_the_state_is_refused(body: str, tmp_path: Pa
         warnings_about(body, tmp_path)
 
 
+@pytest.mark.parametrize("change", ["paid.append(1)", "paid['a'] = 1; paid.update(b=2)"])
+def test_a_copy_from_the_state_that_is_only_changed_is_refused(change: str, tmp_path: Path) -> None:
+    with pytest.raises(TypeError, match=r"line 7: .* makes a copy.* write `c.state\['paid'\] = paid`"):
+        warnings_about(f"paid = c.state['paid']; {change}", tmp_path)
+
+
+@pytest.mark.parametrize("use", ["c.state['paid'] = paid", "return paid", "return lambda: paid"])
+def test_a_copy_from_the_state_that_is_used_after_its_change_is_not_reported(use: str, tmp_path: Path) -> None:
+    assert warnings_about(f"paid = c.state['paid']; paid.append(1); {use}", tmp_path) == []
+
+
 @pytest.mark.parametrize("policy", ["THRICE", "RetryPolicy()", "durable.RetryPolicy(max_attempts=2)"])
 def test_a_call_whose_policy_would_repeat_a_function_with_once_is_refused(policy: str, tmp_path: Path) -> None:
     with pytest.raises(TypeError, match="line 7: function 'lint-pay' has once=True"):
