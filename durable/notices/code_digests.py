@@ -17,6 +17,8 @@ import re
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
+from datetime import date
+from decimal import Decimal
 from functools import cached_property, lru_cache, partial
 from types import CodeType, FunctionType, MethodType
 from typing import Any, NamedTuple, TypeAlias
@@ -38,7 +40,7 @@ _ACCESS_NAME = re.compile(
 """A variable or a dictionary's key with such a name says how to reach a service, and not what to compute. A weak password could
 also be guessed from its digest."""
 _LONG_TEXT = 1_000
-_SIMPLE_TYPES = frozenset({str, bytes, int, float, complex, bool, type(None)})
+_SIMPLE_TYPES = frozenset({str, bytes, int, float, complex, Decimal, date, bool, type(None)})
 _CONTAINERS = frozenset({list, tuple, set, frozenset, dict})
 """Subclasses are left out: a `Counter` is usually written to, and a `defaultdict` changes even when it is read."""
 _CHANGING_METHODS = frozenset(

@@ -65,6 +65,13 @@ def label(row, cutoff=LIMITS):
 '''
 
 
+def test_changed_amount_or_date_changes_the_digest(monkeypatch: pytest.MonkeyPatch) -> None:
+    cell = "import datetime, decimal\nRATE = decimal.Decimal({})\nDAY = datetime.date(2030, 1, {})\ndef label(): return RATE, DAY"
+    first, other_rate, other_day = (digests(cell.format(*numbers), monkeypatch) for numbers in ((1, 1), (2, 1), (1, 2)))
+    assert first["RATE"] != other_rate["RATE"]
+    assert first["DAY"] != other_day["DAY"]
+
+
 def digests(cell: str, monkeypatch: pytest.MonkeyPatch, *, has_source: bool = True) -> Digests:
     filename = f"<cell {hash(cell)} {has_source}>"
     if has_source:
