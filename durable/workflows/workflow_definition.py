@@ -64,7 +64,10 @@ class Workflow(Generic[I, O]):
         input_parameters = positional_parameters if begins_with_star_args else positional_parameters[1:]
         self._signature.parameters = input_parameters
         if len(input_parameters) > 1:
-            raise TypeError(f"workflow {name!r} takes a context and at most one input; put several values into one dataclass")
+            raise TypeError(
+                f"workflow {name!r} takes a context and at most one input; put several values into one dict, or into one dataclass "
+                "that you give as the input's type hint"
+            )
         try:
             self._signature.shape.bind(None, *input_parameters)
         except TypeError as error:

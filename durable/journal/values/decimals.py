@@ -20,26 +20,49 @@ from typing import Any
 import msgspec
 
 from durable.journal.values import marks
-from durable.journal.values.type_introspection import LEAF_TYPES, bare_hint, class_of
-from durable.journal.values.untyped_keys import has_untyped_part, is_generic, parts_with_hints, union_member_for
+from durable.journal.values.type_introspection import LEAF_TYPES, bare_hint, class_of, holds_class, is_of_pydantic, union_members
+from durable.journal.values.untyped_keys import has_untyped_part, parts_with_hints, union_member_for
 
 encode_marked = msgspec.json.Encoder(decimal_format=lambda amount: f"{marks.DECIMAL}{amount}").encode
 """Returns loaded JSON in which every `Decimal` has its mark."""
 
 
 def may_hold_undeclared(value: Any, hint: Any) -> bool:
-    """Whether a value may hold a `Decimal` at a place that its declared type leaves open."""
+    """Whether a value that holds a `Decimal` may have one at a place that its declared type leaves open."""
+    return not _may_declare_decimal(hint) or _has_undeclared(value, hint)
+
+
+def _may_declare_decimal(hint: Any) -> bool:
+    return holds_class(hint, lambda cls: cls is Decimal or is_of_pydantic(cls))
+
+
+def _has_undeclared(value: Any, hint: Any) -> bool:
+    if type(value) in LEAF_TYPES and type(value) is not Decimal:
+        return False
     hint = union_member_for(value, bare_hint(hint))
     if not has_untyped_part(hint):
         return False
-    if type(value) in LEAF_TYPES:
-        return type(value) is Decimal
-    if hint is Any and not isinstance(value, dict | list | tuple | datetime):  # only its class knows what it writes
+    has_known_parts = isinstance(value, dict | list | tuple | set | frozenset | datetime) or type(value) is class_of(hint)
+    if union_members(hint) or not has_known_parts:  # such as the `Decimal` itself, or a record whose class is not declared
         return True
-    has_open_keys = isinstance(value, dict) and is_generic(class_of(hint)) and typing.get_args(hint)[:1] in ((), (Any,))
-    if has_open_keys and Decimal in map(type, value):
+    if isinstance(value, dict) and Decimal in map(type, value) and typing.get_args(hint)[:1] in ((), (Any,)):
         return True
-    return any(may_hold_undeclared(part, part_hint) for _, part, part_hint in parts_with_hints(value, hint))
+    return any(_has_undeclared(part, part_hint) for _, part, part_hint in parts_with_hints(value, hint))
+
+
+def only_in_open_fields(model_class: Any, json_value: Any) -> Any:
+    """Return the decoded JSON of a model with text in the fields that have a type. If no mark is left, it is read as usual."""
+    if not has_untyped_part(model_class):
+        return _as_text(json_value)
+    if type(json_value) is not dict:
+        return json_value
+    model_fields = getattr(model_class, "__pydantic_fields__", {}).items()
+    typed_keys = {key for name, field in model_fields if not has_untyped_part(field.annotation) for key in (name, field.alias)}
+    return {key: _as_text(item) if key in typed_keys else item for key, item in json_value.items()}
+
+
+def _as_text(json_value: Any) -> Any:
+    return msgspec.json.decode(marks.remove_notes(marks.DECIMALS, msgspec.json.encode(json_value)))
 
 
 def read(json_value: Any) -> Any:

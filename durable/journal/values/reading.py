@@ -153,7 +153,8 @@ def _needs_zone_tags(hint: Any, marks_present: int) -> bool:
 
 def _unwanted_notes(hint: Any, marks_present: int) -> int:
     """Return the bits of the notes that no part of a declared type has a use for."""
-    if marks_present & DECIMALS and not has_untyped_part(hint):
+    may_hold_subclass = marks_present & CLASSES and holds_class(hint, is_record)  # which may have open fields of its own
+    if marks_present & DECIMALS and not has_untyped_part(hint) and not may_hold_subclass:
         return DECIMALS
     note_bits = marks_present & NOTES
     if not note_bits:
@@ -600,6 +601,8 @@ def read_pydantic(cls: Any, marks_present: int, json_value: Any) -> Any:
     is_name_of_field = class_name in getattr(cls, "__pydantic_fields__", {})
     if not is_name_of_field and type(json_value) is dict and json_value.keys() == {class_name}:  # it was written field by field
         return pydantic_values.from_python(cls, _read_model_fields(cls, marks_present, json_value[class_name]))
+    if marks_present & DECIMALS:
+        json_value = decimals.only_in_open_fields(cls, json_value)
     data = encode(json_value)
     remaining_marks = marks.present_in(data) if marks_present & ~ZONES else 0
     if remaining_marks & ~ZONES:  # it has an open field, or was written as another type, such as a dict

@@ -45,7 +45,8 @@ def summarized(json_text: str) -> str:
     '["<numpy.ndarray 2x3 float64>",1.50]'
     """
     json_text = _without_decimals(json_text)
-    if "\\u0024durable." not in json_text:
+    has_marked_input = "\\u00" in json_text and '"input_json"' in json_text  # see `_summarize_field`
+    if "\\u0024durable." not in json_text and not has_marked_input:
         return json_text
     try:
         data = marks.remove_notes(marks.NOTES, marks.to_loaded(json_text.encode()))

@@ -52,6 +52,14 @@ class Checked:
         assert self.amount > 0
 
 
+@dataclasses.dataclass
+class Parsed:
+    amount: Any
+
+    def __post_init__(self):
+        self.amount = Decimal(self.amount.replace(",", ""))
+
+
 class Pair(NamedTuple):
     code: str
     price: Decimal
@@ -113,6 +121,10 @@ def test_post_init_sees_the_decimal():
     assert value_type(Checked).decode(value_type(Checked).encode(Checked(PRICE))) == Checked(PRICE)
 
 
+def test_post_init_that_expects_text_gets_it():
+    assert value_type(Parsed).decode(value_type(Parsed).encode(Parsed("1,200"))) == Parsed("1,200")
+
+
 def test_misfit_is_named_without_the_mark():
     with pytest.raises(EncodingError, match="Expected `int`, got `str`"):
         value_type(tuple[int, Any]).decode(encode_value([PRICE, PRICE]))
@@ -133,6 +145,11 @@ def test_people_and_searches_see_the_plain_text():
     assert (
         marks.public_json(data) == summaries.summarized(data.decode()) == summaries.searchable(data.decode()) == '{"price":"12.50"}'
     )
+
+
+def test_people_see_the_plain_text_of_a_schedules_input():
+    plan_json = encode_value({"input_json": encode_value(PRICE).decode()}).decode()
+    assert json.loads(summaries.summarized(plan_json)) == {"input_json": '"12.50"'}
 
 
 def test_decimal_key_gets_no_warning(caplog):
@@ -160,6 +177,27 @@ def test_open_field_of_a_model_keeps_its_decimals(pydantic):
     quote_read = value_type(model).decode(value_type(model).encode(quote))
     assert quote_read == quote
     assert quote_read.model_fields_set == quote.model_fields_set
+
+
+@pytest.mark.parametrize("meta", [{}, {"tip": PRICE}])
+def test_model_with_an_open_field_keeps_the_form_of_its_unions(pydantic, meta):
+    model = pydantic.create_model("Offer", price=str | Decimal, meta=dict[str, Any])
+    offer = model(price=PRICE, meta=meta)
+    data = value_type(model).encode(offer)
+    assert value_type(model).decode(data) == offer
+    assert marks.without_decimals(data) == unmarked_json(offer, model)
+
+
+def test_open_field_of_a_subclass_keeps_its_decimals_in_a_message(pydantic):
+    base = pydantic.create_model("Item", price=Decimal)
+    gift = pydantic.create_model("GiftItem", extra=dict, __base__=base)(price=PRICE, extra={"tip": PRICE})
+    assert value_type(base).decode(encode_value(gift)) == gift
+
+
+def test_typed_field_beside_an_open_one_reads_a_message_as_text(pydantic):
+    model = pydantic.create_model("Payment", amount=str | float, extra=dict)
+    payment = value_type(model).decode(encode_value({"amount": PRICE, "extra": {"tip": PRICE}}))
+    assert (payment.amount, payment.extra) == ("12.50", {"tip": PRICE})
 
 
 def test_model_that_only_json_can_restore_stays_whole(pydantic):

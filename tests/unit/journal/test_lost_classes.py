@@ -172,6 +172,13 @@ async def test_each_argument_and_result_is_named_once_and_comes_back_as_released
     assert places == ["lost-bill: input", "lost-load: args[0]", "lost-load: result['due']", "lost-bill: result[1]"]
 
 
+def test_function_that_is_defined_anew_is_named_again(own_registrations, caplog):
+    for _ in range(2):
+        function = durable.function("lost-due")(lambda: DAY)
+        function.result_type.encode(DAY, "lost-due: result")
+    assert len(caplog.messages) == 2
+
+
 @durable.workflow("lost-ids")
 async def draws_ids(ctx) -> None:
     for number in range(3):
