@@ -13,41 +13,60 @@ Replay does not compare them. An execution that began before release 0.13 never 
 from __future__ import annotations
 
 import typing
-from datetime import datetime
 from decimal import Decimal
 from typing import Any
 
 import msgspec
 
 from durable.journal.values import marks
-from durable.journal.values.type_introspection import LEAF_TYPES, bare_hint, class_of, holds_class, is_of_pydantic, union_members
-from durable.journal.values.untyped_keys import has_untyped_part, parts_with_hints, union_member_for
+from durable.journal.values.type_introspection import (
+    Field,
+    bare_hint,
+    cached_if_hashable,
+    cached_per_type,
+    holds_class,
+    is_of_pydantic,
+    union_members,
+)
+from durable.journal.values.untyped_keys import declared_fields, field_value, has_untyped_part, parts_with_hints, union_member_for
 
 encode_marked = msgspec.json.Encoder(decimal_format=lambda amount: f"{marks.DECIMAL}{amount}").encode
 """Returns loaded JSON in which every `Decimal` has its mark."""
 
 
 def may_hold_undeclared(value: Any, hint: Any) -> bool:
-    """Whether a value that holds a `Decimal` may have one at a place that its declared type leaves open."""
-    return not _may_declare_decimal(hint) or _has_undeclared(value, hint)
+    """Whether a value may hold a `Decimal` at a place that its declared type leaves open."""
+    if type(value) is not hint:
+        hint = union_member_for(value, bare_hint(hint))
+    if not has_untyped_part(hint):
+        return False
+    if not _may_declare_decimal(hint):
+        return _may_hold_decimal(value)
+    if type(value) is hint and (open_fields := _open_fields(hint)) is not None:
+        return any(may_hold_undeclared(field_value(value, field.name), field.hint) for field in open_fields)
+    if union_members(hint) or not isinstance(value, dict | list | tuple):  # the type does not say which parts it has
+        return _may_hold_decimal(value)
+    if isinstance(value, dict) and Decimal in map(type, value) and typing.get_args(hint)[:1] == (Any,):
+        return True
+    return any(may_hold_undeclared(part, part_hint) for _, part, part_hint in parts_with_hints(value, hint))
 
 
+@cached_per_type
+def _open_fields(cls: type) -> list[Field] | None:
+    all_fields = declared_fields(cls)
+    return None if all_fields is None else [field for field in all_fields if has_untyped_part(field.hint)]
+
+
+@cached_if_hashable
 def _may_declare_decimal(hint: Any) -> bool:
     return holds_class(hint, lambda cls: cls is Decimal or is_of_pydantic(cls))
 
 
-def _has_undeclared(value: Any, hint: Any) -> bool:
-    if type(value) in LEAF_TYPES and type(value) is not Decimal:
-        return False
-    hint = union_member_for(value, bare_hint(hint))
-    if not has_untyped_part(hint):
-        return False
-    has_known_parts = isinstance(value, dict | list | tuple | set | frozenset | datetime) or type(value) is class_of(hint)
-    if union_members(hint) or not has_known_parts:  # such as the `Decimal` itself, or a record whose class is not declared
+def _may_hold_decimal(value: Any) -> bool:
+    try:
+        return marks.DECIMAL.encode() in encode_marked(value)
+    except TypeError:  # msgspec does not know one of its classes
         return True
-    if isinstance(value, dict) and Decimal in map(type, value) and typing.get_args(hint)[:1] in ((), (Any,)):
-        return True
-    return any(_has_undeclared(part, part_hint) for _, part, part_hint in parts_with_hints(value, hint))
 
 
 def only_in_open_fields(model_class: Any, json_value: Any) -> Any:

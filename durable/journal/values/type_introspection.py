@@ -47,6 +47,19 @@ def cached_per_type(function: F) -> F:
     return cast(F, lru_cache(maxsize=4096)(function))
 
 
+def cached_if_hashable(question: Callable[[Any], bool]) -> Callable[[Any], bool]:
+    """Like `cached_per_type`, for a question about the field of a model, whose type may hold a dictionary in ``Annotated``."""
+    cached_question = cached_per_type(question)
+
+    def ask(hint: Any) -> bool:
+        try:
+            return cached_question(hint)
+        except TypeError:
+            return question(hint)
+
+    return ask
+
+
 class Field(NamedTuple):
     """A field of a class: its attribute, its key in JSON, its declared type."""
 

@@ -200,6 +200,12 @@ def test_typed_field_beside_an_open_one_reads_a_message_as_text(pydantic):
     assert (payment.amount, payment.extra) == ("12.50", {"tip": PRICE})
 
 
+def test_model_whose_field_has_an_unhashable_type_is_written(pydantic):
+    model = pydantic.create_model("Tagged", total=Decimal, tags=list[Annotated[str, {"a": 1}]], extra=dict)
+    tagged = model(total=PRICE, tags=["a"], extra={})
+    assert value_type(model).decode(value_type(model).encode(tagged)) == tagged
+
+
 def test_model_that_only_json_can_restore_stays_whole(pydantic):
     config = {"ser_json_bytes": "base64", "val_json_bytes": "base64"}
     model = pydantic.create_model("Scan", image=bytes, total=Decimal, extra=dict, __config__=config)

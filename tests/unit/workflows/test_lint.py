@@ -154,7 +154,7 @@ def test_a_likely_mistake_gets_only_a_warning(body: str, tmp_path: Path) -> None
         "c.state['a'] += [1]",
         "del c.state['a']",
         "c.state.pop('a'); c.state.update(a=1); c.state.setdefault('a', [])",
-        "items = c.state['a']; items.append(1)",
+        "items = c.state['a']; items.append(1); print(items)",
         "c.state.get('a', items).append(1)",
         "totals[c.state['a']] = 1",
         "totals[c.state['a']].append(1)",
