@@ -3,6 +3,7 @@
 import asyncio
 from datetime import UTC, date, datetime, timedelta
 
+import msgspec
 import pytest
 from support.memory_nodes import in_virtual_time, open_node, own_schedules
 
@@ -11,7 +12,7 @@ from durable import testing
 from durable.cli import main
 from durable.journal.codec import MISSING
 from durable.storage import InMemoryStore
-from durable.workflows.schedules import declaration
+from durable.workflows.schedules import Bookmark, declaration
 
 HOUR = 3_600
 DAY = 86_400
@@ -154,3 +155,92 @@ async def test_a_schedule_with_several_times_a_day_keeps_all_of_them():
         await node.schedule("billing", bill, missed="all", cron="0 6,18 * * *")
         await asyncio.sleep(2 * DAY)
     assert [day.day for day in BILLED] == [1, 1, 2, 2]
+
+
+@pytest.mark.parametrize("is_purged", [False, True])
+@in_virtual_time
+async def test_an_overtaken_day_that_was_triggered_early_is_not_repeated(is_purged):
+    async with await open_node() as node:
+        await node.schedule("billing", bill, missed="all", **LATE)
+        await asyncio.sleep(1.25 * DAY)
+        await (await node.trigger("billing", at=datetime(2025, 1, 2, 23, tzinfo=UTC)))
+        if is_purged:
+            await node.purge(0)
+        await asyncio.sleep(2 * HOUR)
+        await node.schedule("billing", bill, missed="all", **EARLY)
+        await asyncio.sleep(DAY)
+    assert [day.day for day in BILLED] == [1, 2, 3]
+
+
+def test_a_move_that_0_12_has_recorded_starts_no_overtaken_day():
+    plan = declaration("billing", bill, MISSING, EARLY["cron"], None, "UTC", "all", "skip")
+    noon_s = int(datetime(2025, 1, 2, 12, tzinfo=UTC).timestamp())
+    stored = {"plan": msgspec.to_builtins(plan), "done_until": noon_s - 13 * HOUR, "earlier": [[LATE, noon_s]]}
+    bookmark = msgspec.convert(stored, Bookmark).with_plan(plan, noon_s + HOUR)
+    assert bookmark.next_run(noon_s + HOUR)[1] == "2025-01-03T02:30+00:00"
+
+
+@pytest.mark.parametrize("is_backfilled", [False, True])
+@in_virtual_time
+async def test_a_move_before_the_first_run_keeps_the_first_day_once(is_backfilled):
+    await asyncio.sleep(12 * HOUR)
+    async with await open_node() as node:
+        await node.schedule("billing", bill, missed="all", **EARLY)
+        if is_backfilled:
+            await node.backfill("billing", since=datetime(2025, 1, 1, tzinfo=UTC))
+        await asyncio.sleep(60)
+        await node.schedule("billing", bill, missed="all", **LATE)
+        await asyncio.sleep(2 * DAY)
+    assert [day.day for day in BILLED] == [1, 2]
+
+
+@pytest.mark.parametrize("paused_s", [8 * HOUR, 3 * DAY + 8 * HOUR])
+@in_virtual_time
+async def test_a_move_during_a_pause_starts_nothing_at_the_resume_if_missed_is_none(paused_s):
+    async with await open_node() as node:
+        await node.schedule("billing", bill, missed="none", **LATE)
+        await asyncio.sleep(DAY + HOUR)
+        await node.handle("schedule:billing").pause()
+        await node.schedule("billing", bill, missed="none", **EARLY)
+        await asyncio.sleep(paused_s)
+        await node.handle("schedule:billing").resume()
+        await asyncio.sleep(HOUR)
+        await node.schedule("billing", bill, missed="none", **EARLY)  # as at a restart
+        await asyncio.sleep(HOUR)
+    assert [day.day for day in BILLED] == [1]
+
+
+@in_virtual_time
+async def test_a_backfill_refuses_a_first_day_that_a_move_has_overtaken():
+    await asyncio.sleep(12 * HOUR)
+    async with await open_node() as node:
+        await node.schedule("billing", bill, missed="all", **LATE)
+        await node.handle("schedule:billing").pause()
+        await node.schedule("billing", bill, missed="all", **EARLY)
+        with pytest.raises(durable.WorkflowError, match="yet to make up"):
+            await node.backfill("billing", since=datetime(2025, 1, 1, tzinfo=UTC))
+
+
+def test_a_time_in_a_gap_that_ends_at_midnight_keeps_its_date():
+    async def story():
+        async with await open_node() as node:
+            await node.schedule("billing", bill, missed="all", cron="30 23 * * *", zone="America/Nuuk")
+            await asyncio.sleep(4 * DAY)
+
+    testing.run(story(), start=datetime(2025, 3, 28, 12, tzinfo=UTC))
+    assert_each_day_once(at_least=4)
+
+
+def test_a_workflow_that_lacks_its_input_is_told_of_the_type_hint():
+    plan = declaration("billing", "dated-text", MISSING, None, DAY, "UTC", None, "skip", needs_code=False)
+
+    @durable.workflow("dated-text")
+    async def takes_text(ctx: durable.Context, day: str) -> None: ...
+
+    @durable.workflow("dated-unhinted")
+    async def unhinted(ctx, day): ...
+
+    with pytest.raises(durable.WorkflowError, match="`day: date`"):
+        durable.schedule("billing", unhinted, **EARLY)
+    with pytest.raises(durable.WorkflowError, match="`day: date`"):
+        plan.checked(1_000)
