@@ -286,6 +286,7 @@ async def test_a_cancel_behind_a_backlog_is_not_overtaken_by_its_own_submit():
 
     db = new_schema()
     queue(db, submits(250, "charging", charging))
+    queue(db, [SendMessage(f"charging-{number % 50}", "note", b"1", str(number)) for number in range(request_queue.AT_ONCE_MAX)])
     for workflow_id in "charging-0", "charging-1":
         postgres.cancel(db.server.connection, workflow_id, schema=db.name)
     async with durable.open(db.url, NodeConfig(max_pending=1, drain=0)):
