@@ -228,3 +228,20 @@ async def starts_under_taken_id(ctx: Context, way: str) -> None:
 @pytest.mark.parametrize("way", ["attached", "detached", "kept", "caught"])
 def test_no_crash_adds_or_loses_the_record_of_a_child_that_never_started(way: str) -> None:
     assert not crash_everywhere(starts_under_taken_id, way).problems
+
+
+@durable.workflow("crashes-daily")
+async def daily(ctx: Context, days: int) -> None:
+    for day in range(days):
+        await ctx.sleep(86_400)
+        await ctx.call(charge, day)
+
+
+@durable.workflow("crashes-starts-daily")
+async def starts_daily(ctx: Context, days: int) -> None:
+    ctx.start(daily, days, detached=True)
+
+
+@pytest.mark.parametrize("days", [1, 3])
+def test_a_detached_child_is_tested_for_the_same_day_in_every_run(days: int) -> None:
+    assert crash_everywhere(starts_daily, days).check().runs_max(charge.name) == 2
