@@ -32,7 +32,7 @@ from durable.workflows.registry import SCHEDULE_ID
 def refusal_of(engine: NodeState, start: Envelope, holder: Start | None) -> Failure:
     """Return the answer to a START whose id is taken. ``holder`` is the execution that has the id, or None if that was purged."""
     if holder is None:
-        difference = "was purged less than an hour ago"
+        difference = "was purged less than an hour ago, and may have done this very work already"
     else:
         request = Submit(start.name, start.version, start.body_json, start.receiver, start.module)
         difference = submits.describe_difference(request, holder, hides_values=engine.storage.keyring is not None)
@@ -80,7 +80,7 @@ def _ask_for_record(engine: NodeState, start: Envelope, refusal: Failure) -> Non
         return
     suffix = f"{child_base('', parent.incarnation, parent.run)}.{parent.sequence_number}.unstarted"
     record_id = parent.workflow_id.encode()[: keys.WORKFLOW_ID_BYTES_MAX - len(suffix)].decode(errors="ignore") + suffix
-    advice = "Its parent has not awaited it. To do the child's work under the id of this execution, retry this execution."
+    advice = "Its parent has not awaited it. If the work is still wanted, retry this execution, which does it under its own id."
     error = _marked(f"{refusal.message} {advice}")
     envelope = replace(start, kind=EnvelopeKind.CANCEL, receiver=record_id, error=error, is_saga_step=False, is_detached=True)
     outbox_key = operations.outbox_key_of(parent, envelope.kind)

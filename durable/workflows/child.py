@@ -11,8 +11,6 @@ import msgspec
 
 from durable.errors import WorkflowError
 from durable.journal.codec import MISSING
-from durable.journal.entries import Completion
-from durable.journal.failures import is_unstarted_child
 from durable.workflows.operation import Operation
 
 R = TypeVar("R")
@@ -22,11 +20,6 @@ class Child(Operation[R]):
     """A child workflow. Await it for its result; ``send`` gives it a message; ``cancel`` asks it to stop."""
 
     __slots__ = ()
-
-    def deliver(self, completion: Completion) -> None:
-        if is_unstarted_child(completion.error):
-            self.payload = msgspec.structs.replace(self.payload, refusal=completion.error)
-        super().deliver(completion)
 
     @property
     def workflow_id(self) -> str:

@@ -111,3 +111,13 @@ async def test_the_child_of_a_parent_with_the_longest_id_is_listed() -> None:
         await take_id(runtime)
         await (await runtime.submit(order, "detached", "é" * (keys.WORKFLOW_ID_BYTES_MAX // 2)))
         assert len(await failed_deliveries(runtime)) == 1
+
+
+@asynchronous
+async def test_the_record_warns_that_a_purged_holder_may_have_done_the_work() -> None:
+    async with await open_node() as runtime:
+        await take_id(runtime)
+        await runtime.purge(0)
+        await (await runtime.submit(order, "repeat"))
+        [record] = await failed_deliveries(runtime)
+        assert "may have done this very work already" in record.error.message
