@@ -82,14 +82,50 @@ async def test_a_number_of_tools_holds_in_each_run():
     assert browser.users_max == 2
 
 
+@pytest.mark.parametrize("setting", ["max_concurrency", "max_tool_concurrency"])
+@pytest.mark.parametrize("is_bound_per_run", [False, True])
 @in_virtual_time
-async def test_an_agent_that_a_workflow_makes_keeps_its_limit():
+async def test_executions_that_run_an_agent_with_a_limiter_stop_until_it_is_removed(setting, is_bound_per_run):
+    caught = []
+
+    def deploy(**limits):
+        @durable.workflow
+        async def research(ctx: durable.Context) -> str:
+            try:
+                if is_bound_per_run:
+                    await Agent(TestModel(), name="reader", **limits).run("Why?", capabilities=[Durability()])
+                else:
+                    await Browser().agent(**limits).run("Why?")
+            except Exception as error:
+                caught.append(error)
+            return "done"
+
+        return research
+
+    research = deploy(**{setting: ConcurrencyLimiter(2)})
+    async with durable.open("memory:") as runtime:
+        handles = await asyncio.gather(*(runtime.submit(research) for _ in range(4)))
+        await asyncio.sleep(600)
+        stopped = await runtime.list(status=durable.Status.DIVERGED)
+        assert ["durable.Limit(at_once=2)" in each.error.message for each in stopped] == [True] * 4
+        deploy()
+        await asyncio.sleep(600)
+        assert [await handle for handle in handles] == ["done"] * 4
+    assert caught == []
+
+
+@in_virtual_time
+async def test_an_agent_that_a_function_makes_and_runs_keeps_its_limit():
     browser = Browser()
+
+    @durable.function
+    async def read() -> None:
+        agent = browser.agent(max_concurrency=2)
+        await asyncio.gather(*(agent.run("Why?") for _ in range(5)))
 
     @durable.workflow
     async def research(ctx: durable.Context) -> None:
-        agent = browser.agent(max_concurrency=2)
-        await asyncio.gather(*(agent.run("Why?") for _ in range(5)))
+        await ctx.call(read)
 
     async with durable.open("memory:") as runtime:
         await (await runtime.submit(research))
@@ -98,13 +134,12 @@ async def test_an_agent_that_a_workflow_makes_keeps_its_limit():
 
 @in_virtual_time
 async def test_a_semaphore_continues_a_journal_that_was_recorded_under_max_concurrency(monkeypatch):
-    with monkeypatch.context() as as_released:
-        as_released.setattr("durable.pydantic_ai._refuse_limiters", lambda _: None)
-        limited = asking(*[Browser().agent(max_concurrency=1)] * 3)
     agent = Browser().agent()
     async with durable.open("memory:") as runtime:
-        handle = await runtime.submit(limited)
-        await asyncio.sleep(600)
+        with monkeypatch.context() as as_released:
+            as_released.setattr("durable.pydantic_ai._objection_to_limiters", lambda _: "")
+            handle = await runtime.submit(asking(*[Browser().agent(max_concurrency=1)] * 3))
+            await asyncio.sleep(600)
 
         @durable.workflow
         async def research(ctx: durable.Context) -> int:
