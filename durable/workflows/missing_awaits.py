@@ -8,6 +8,7 @@ program could contain it, and is otherwise only likely.
 from __future__ import annotations
 
 import ast
+import zlib
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -19,6 +20,8 @@ MAY_GO_UNAWAITED = {"send", "start"}
 """The methods whose work is done even if the workflow returns without awaiting them."""
 AWAITED_METHODS = WAITS | MAY_GO_UNAWAITED | {"call", "side_effect", "sleep", "sleep_until"}
 CONVERSIONS = {"bool", "int", "float", "len", "list", "dict", "set", "tuple", "sorted", "sum", "any", "all", "enumerate", "range"}
+DISCARD = "_unawaited"
+"""An operation that is assigned to this name, or to ``_``, is dropped on purpose. A local ``_`` would hide that of gettext."""
 
 
 class MissingAwait(NamedTuple):
@@ -54,17 +57,33 @@ class MissingAwaits:
     def _message(self, operation: ast.Call) -> str:
         """A journal that was written without the ``await`` may not fit code that has it, so the message has a second edit."""
         code = ast.unparse(operation)
+        problem = f"{ast.unparse(operation.func)}() lacks its `await`, so the code continues without its result."
         statement = self._statement_that_drops(operation)
         if statement is not None:
-            other_edit = f"_ = {ast.unparse(statement)}"
+            other_edit = f"{DISCARD} = {ast.unparse(statement)}"
         else:
-            other_edit = f'(await {code} if {self._context_name}.patched("await") else {code})'
+            other_edit = f'(await {code} if {self._context_name}.patched("{patch_id("await", operation)}") else {code})'
+        if self._is_in_plain_function(operation):
+            advice = f"{problem} Only an `async def` can await it, so move it into one."
+            return advice if statement is None else f"{advice} If nothing needs to wait for it, write `{other_edit}`."
+        if any(isinstance(node, ast.GeneratorExp) for node in self._ancestors(operation)):
+            problem += " Make the generator expression a list comprehension, because an `await` would make it asynchronous."
         is_operand = isinstance(self._parents[operation], ast.Attribute | ast.Subscript)
         edit = f"(await {code})" if is_operand else f"await {code}"
-        return (
-            f"{ast.unparse(operation.func)}() lacks its `await`, so the code continues without its result. Write `{edit}`.\n"
-            f"If unfinished executions have passed this line, write `{other_edit}` instead."
-        )
+        return f"{problem} Write `{edit}`.\nIf unfinished executions have passed this line, write `{other_edit}` instead."
+
+    def _ancestors(self, node: ast.AST) -> Iterator[ast.AST]:
+        """Yield the nodes around this one, from the inside out. The last one is the workflow."""
+        while node is not self._workflow:
+            node = self._parents[node]
+            yield node
+
+    def _function_around(self, node: ast.AST) -> ast.AST:
+        return next(each for each in self._ancestors(node) if isinstance(each, ast.AsyncFunctionDef | ast.FunctionDef | ast.Lambda))
+
+    def _is_in_plain_function(self, node: ast.AST) -> bool:
+        """Whether the node is in a ``def`` or a ``lambda``, such as a callback, which cannot await."""
+        return not isinstance(self._function_around(node), ast.AsyncFunctionDef)
 
     def _method(self, node: ast.AST | None) -> str:
         """Return "sleep" for ``ctx.sleep(…)``. Empty unless the node makes an operation."""
@@ -80,11 +99,13 @@ class MissingAwaits:
             case ast.IfExp(test=ast.Call(ast.Attribute(attr="patched")), orelse=old_branch) if old_branch is operation:
                 return False  # it is kept for the journals that were written without the ``await``
             case ast.Assign(targets=[ast.Name(name)]) | ast.AnnAssign(target=ast.Name(name)):
-                return name != "_" and self._is_variable_misused(name, must_be_read=self._method(operation) in WAITS)
+                return name not in ("_", DISCARD) and self._is_variable_misused(name, must_be_read=self._method(operation) in WAITS)
         return self._needs_result(operation) or self._is_only_looked_at(operation)
 
     def _is_certain(self, operation: ast.Call) -> bool:
         """Whether an operation that `_lacks_await` has reported cannot be meant as it is."""
+        if self._is_in_plain_function(operation):
+            return False
         receiver_name, _, method = ast.unparse(operation.func).partition(".")
         receiver_bindings = bindings(self._workflow, receiver_name)
         if receiver_name != self._context_name and not all(map(self._opens_saga, receiver_bindings)):
@@ -171,9 +192,7 @@ class MissingAwaits:
             case ast.List() | ast.Tuple() | ast.Dict() | ast.ListComp() | ast.keyword():
                 return self._is_recorded(parent)
             case ast.Return():
-                while not isinstance(parent, ast.FunctionDef | ast.AsyncFunctionDef):
-                    parent = self._parents[parent]
-                return parent is self._workflow
+                return self._function_around(parent) is self._workflow
         return self._method(parent) not in ("", "first")
 
     def _is_only_looked_at(self, use: ast.AST) -> bool:
@@ -184,6 +203,11 @@ class MissingAwaits:
             case ast.Call(ast.Attribute(ast.Attribute(attr="logger"))) | ast.Attribute(attr="name" | "payload"):
                 return True
         return False
+
+
+def patch_id(prefix: str, node: ast.AST) -> str:
+    """Return an id for the edit at this node. With a shared id, a run that has passed one edit would miss the later ones too."""
+    return f"{prefix}-{zlib.crc32(ast.dump(node, include_attributes=True).encode()):08x}"
 
 
 def bindings(workflow: ast.AsyncFunctionDef, name: str) -> list[ast.AST]:

@@ -9,6 +9,8 @@ from __future__ import annotations
 import ast
 from collections.abc import Iterator
 
+from durable.workflows.missing_awaits import patch_id
+
 MUTATORS = {
     *("append", "extend", "insert", "remove", "pop", "clear", "sort", "reverse"),
     *("update", "setdefault", "popitem", "add", "discard"),
@@ -22,13 +24,24 @@ def lost_changes(workflow: ast.AsyncFunctionDef, context_name: str) -> Iterator[
         for changed_value in _changed_values(statement):
             if found := _read_of_state(changed_value, f"{context_name}.state"):
                 read, key = found
-                assignment = f"{context_name}.state[{ast.unparse(key)}] = changed"
-                edit = ast.unparse(statement).replace(ast.unparse(read), "changed", 1)
-                yield read.lineno, (
-                    f"`{ast.unparse(statement)}` changes a copy, so the change is lost. Assign the value again:\n"
-                    f"    changed = {ast.unparse(read)}\n    {edit}\n    {assignment}\n{_for_open_executions(context_name)}"
-                )  # fmt: skip
+                edit = _edit(statement, read, key, context_name)
+                yield read.lineno, f"`{ast.unparse(statement)}` changes a copy, so the change is lost. {edit}"
     yield from _copies_that_are_only_changed(workflow, context_name)
+
+
+def _edit(statement: ast.AST, read: ast.expr, key: ast.expr, context_name: str) -> str:
+    """The edit names the key twice, and another task must not assign the value between the read and the assignment."""
+    to_compute_first: list[ast.expr] = [node for node in ast.walk(statement) if isinstance(node, ast.Await)]
+    if any(isinstance(node, ast.Call) for node in ast.walk(key)):
+        to_compute_first.append(key)
+    if to_compute_first:
+        code = ast.unparse(to_compute_first[0])
+        return f"First compute `{code}` in a statement of its own, and use its variable here. This message then shows the rest."
+    change = ast.unparse(statement).replace(ast.unparse(read), "changed", 1)
+    return (
+        f"Assign the value again:\n    changed = {ast.unparse(read)}\n    {change}\n"
+        f"    {context_name}.state[{ast.unparse(key)}] = changed\n{_for_open_executions(statement, context_name)}"
+    )
 
 
 def _copies_that_are_only_changed(workflow: ast.AsyncFunctionDef, context_name: str) -> Iterator[tuple[int, str]]:
@@ -42,7 +55,8 @@ def _copies_that_are_only_changed(workflow: ast.AsyncFunctionDef, context_name: 
                 if read is value and uses and uses <= changed_values:
                     yield statement.lineno, (
                         f"`{ast.unparse(statement)}` makes a copy, so the change to it is lost. After the change, write "
-                        f"`{context_name}.state[{ast.unparse(key)}] = {name}`.\n{_for_open_executions(context_name)}"
+                        f"`{context_name}.state[{ast.unparse(key)}] = {name}`. Put no `await` between the read and that line, "
+                        f"or another task's change may be lost.\n{_for_open_executions(statement, context_name)}"
                     )  # fmt: skip
 
 
@@ -50,8 +64,9 @@ def _mentions(node: ast.AST, name: str) -> bool:
     return name in node.names if isinstance(node, ast.Global | ast.Nonlocal) else isinstance(node, ast.Name) and node.id == name
 
 
-def _for_open_executions(context_name: str) -> str:
-    return f'If unfinished executions have passed this line, assign only under `if {context_name}.patched("assign"):`.'
+def _for_open_executions(statement: ast.AST, context_name: str) -> str:
+    condition = f'{context_name}.patched("{patch_id("assign", statement)}")'
+    return f"If unfinished executions have passed this line, assign only under `if {condition}:`."
 
 
 def _changed_values(statement: ast.AST) -> Iterator[ast.expr]:

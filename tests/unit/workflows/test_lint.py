@@ -6,6 +6,7 @@ import asyncio
 import functools
 import os
 import random
+import re
 import runpy
 import secrets
 import textwrap
@@ -68,6 +69,7 @@ import durable
 from durable import RetryPolicy
 THRICE = RetryPolicy(max_attempts=3)
 pay = durable.function("lint-pay", once=True)(lambda: None)
+post = durable.function("lint-post", once=True)(lambda retry=None: None)
 look = durable.function("lint-look")(lambda: None)
 """
 
@@ -108,7 +110,7 @@ def warnings_about(body: str, folder: Path) -> list[str]:
     ],
 )
 def test_an_operation_that_is_dropped_or_used_as_its_result_is_refused(body: str, tmp_path: Path) -> None:
-    with pytest.raises(TypeError, match=r"^workflow 'order', line 7: .* lacks its `await`"):
+    with pytest.raises(TypeError, match=r"^workflow 'order', line 8: .* lacks its `await`"):
         warnings_about(body, tmp_path)
 
 
@@ -126,6 +128,7 @@ def test_an_operation_that_is_dropped_or_used_as_its_result_is_refused(body: str
         "def note(c): c.state['a'].append(1)",
         "with other.saga() as s: s.call(f)",
         "global ok; ok = c.call(f); assert ok",
+        "def on_done(operation): c.call(f)",
     ],
 )
 def test_a_likely_mistake_gets_only_a_warning(body: str, tmp_path: Path) -> None:
@@ -148,6 +151,7 @@ def test_a_likely_mistake_gets_only_a_warning(body: str, tmp_path: Path) -> None
         "c.send('other', 'news')",
         "[c.start(child, n) for n in range(3)]",
         "_ = c.receive('approval')",
+        "_unawaited = c.receive('approval')",
         "if match.start(): pass",
         "x = c.state['a'].pop()",
         "c.state['n'] += 1",
@@ -162,6 +166,7 @@ def test_a_likely_mistake_gets_only_a_warning(body: str, tmp_path: Path) -> None
         "await c.call(look, retry=THRICE)",
         "await c.call(pay, retry=RetryPolicy(max_attempts=1, deadline=60))",
         "await c.call(pay, retry=RetryPolicy(retry_if=is_refused))",
+        "await c.call(post, retry=3)",
         "pay = look; await c.call(pay, retry=THRICE)",
     ],
 )
@@ -184,13 +189,13 @@ def test_a_right_program_is_not_reported(body: str, tmp_path: Path) -> None:
     ],
 )
 def test_a_change_inside_a_value_of_the_state_is_refused(body: str, tmp_path: Path) -> None:
-    with pytest.raises(TypeError, match=r"line 7: .* changes a copy"):
+    with pytest.raises(TypeError, match=r"line 8: .* changes a copy"):
         warnings_about(body, tmp_path)
 
 
 @pytest.mark.parametrize("change", ["paid.append(1)", "paid['a'] = 1; paid.update(b=2)"])
 def test_a_copy_from_the_state_that_is_only_changed_is_refused(change: str, tmp_path: Path) -> None:
-    with pytest.raises(TypeError, match=r"line 7: .* makes a copy.* write `c.state\['paid'\] = paid`"):
+    with pytest.raises(TypeError, match=r"line 8: .* makes a copy.* write `c.state\['paid'\] = paid`"):
         warnings_about(f"paid = c.state['paid']; {change}", tmp_path)
 
 
@@ -201,7 +206,7 @@ def test_a_copy_from_the_state_that_is_used_after_its_change_is_not_reported(use
 
 @pytest.mark.parametrize("policy", ["THRICE", "RetryPolicy()", "durable.RetryPolicy(max_attempts=2)"])
 def test_a_call_whose_policy_would_repeat_a_function_with_once_is_refused(policy: str, tmp_path: Path) -> None:
-    with pytest.raises(TypeError, match="line 7: function 'lint-pay' has once=True"):
+    with pytest.raises(TypeError, match="line 8: function 'lint-pay' has once=True"):
         warnings_about(f"await c.call(pay, retry={policy})", tmp_path)
 
 
@@ -231,6 +236,48 @@ async def test_once_holds_against_a_policy_that_only_the_run_shows(retry_if: Any
     assert len(attempts) == attempt_count
 
 
+@in_virtual_time
+async def test_once_keeps_the_deadline_of_a_policy_that_only_the_run_shows() -> None:
+    @durable.function("lint-busy-bank", once=True)
+    async def charge() -> None:
+        raise durable.TryAgain(after=60)
+
+    @workflow
+    async def sell(ctx: Any) -> None:
+        await ctx.call("lint-busy-bank", retry=RetryPolicy(deadline=300))
+
+    async with durable.open("memory:") as runtime:
+        with pytest.raises(durable.WorkflowFailed, match="TryAgain"):
+            await (await runtime.submit(sell)).result(3600)
+
+
+@pytest.mark.parametrize("body", ["def on_done(operation): c.call(f)", "sorted(x, key=lambda n: -c.call(f, n))"])
+def test_a_function_that_cannot_await_is_not_told_to(body: str, tmp_path: Path) -> None:
+    [warning] = warnings_about(body, tmp_path)
+    assert "await c.call" not in warning
+
+
+@pytest.mark.parametrize(
+    ("body", "advice"),
+    [
+        ("c.state['a'].append(await c.call(f))", "First compute `await c.call(f)`"),
+        ("c.state[await c.receive('key')].append(1)", "First compute `await c.receive('key')`"),
+        ("c.state[next(keys)].append(1)", "First compute `next(keys)`"),
+        ("x = sum(n for n in x if c.call(f, n))", "a list comprehension"),
+    ],
+)
+def test_the_message_names_the_step_that_must_come_before_the_edit(body: str, advice: str, tmp_path: Path) -> None:
+    with pytest.raises(TypeError, match=re.escape(advice)):
+        warnings_about(body, tmp_path)
+
+
+@pytest.mark.parametrize("mistake", ["assert c.receive('ok')", "c.state['a'].append(1)"])
+def test_each_edit_has_its_own_patch_id(mistake: str, tmp_path: Path) -> None:
+    with pytest.raises(TypeError) as refusal:
+        warnings_about(f"{mistake}; {mistake}\n{mistake}", tmp_path)
+    assert len(set(re.findall(r'patched\("(.*?)"', str(refusal.value)))) == 3
+
+
 def test_a_workflow_without_source_is_not_checked() -> None:
     names: dict[str, Any] = {}
     exec("async def order(ctx): ctx.sleep(1)", names)
@@ -247,7 +294,7 @@ def test_the_first_parameter_under_another_decorator_may_not_be_the_context(tmp_
 @pytest.mark.parametrize(
     ("mistake", "edit"),
     [
-        ("c.sleep(5)", "_ = c.sleep(5)"),
+        ("c.sleep(5)", "_unawaited = c.sleep(5)"),
         ("assert c.receive('ok')", "assert (await c.receive('ok') if c.patched(\"await\") else c.receive('ok'))"),
         (
             "c.state['a'].append(2)",
@@ -262,7 +309,8 @@ async def test_the_edit_in_the_message_fits_an_open_journal(
     program = "c.state['a'] = [1]\n{}\nawait c.call(look)\nreturn await c.receive('go')"
     with pytest.raises(TypeError) as refusal:
         warnings_about(program.format(mistake), tmp_path)
-    assert all(line.removeprefix("assert ").strip() in str(refusal.value) for line in edit.split("\n"))
+    message = re.sub(r'-[0-9a-f]{8}"', '"', str(refusal.value))
+    assert all(line.removeprefix("assert ").strip() in message for line in edit.split("\n"))
     async with await open_node(park_after=0) as runtime:
         with monkeypatch.context() as earlier_release:
             earlier_release.setattr("durable.workflows.lint.check", lambda _: [])
