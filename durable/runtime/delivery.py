@@ -207,6 +207,10 @@ class PostOffice:
         if not engine.still_runs(ownership):
             return  # the sender's new owner finds the row, and delivers it again
         sender_address = envelope.sender
+        if envelope.kind is EnvelopeKind.RETRY and failure is not None:
+            start = creation.start_of(engine, sender_address.workflow_id)
+            if start is not None and start.run == sender_address.run and envelope.number < start.retries:
+                return  # a replay sent this copy before the parent was retried again, and the outbox row is now the later retry's
         forget_row = partial(self.forget, outbox_key)
         is_unstarted = envelope.kind is EnvelopeKind.START and failures.is_unstarted_child(failure)
         if failure is not None and is_unstarted and not unstarted_children.is_cancelled(engine, envelope):

@@ -45,6 +45,7 @@ from durable.journal.entries import (
     Failure,
     Mail,
     Row,
+    Start,
     Status,
     StatusRow,
     WorkflowMetadata,
@@ -158,6 +159,9 @@ class LocalDesk:
                 if is_id_taken:
                     raise WorkflowAlreadyExists(f"the id {new_id!r} is taken; nothing was forked")
                 raise not_found(new_id)
+            assert isinstance(rows[0], Start)
+            other_way = "To run all of it on the newest version, submit it again, or retry a failure with from_start=True."
+            REGISTRY.check_not_deleted(rows[0], "nothing was forked", other_way)
             if origin is not None:
                 all_rows = [*rows, *origin.later_rows]
                 history = RunHistory(origin.workflow_id, all_rows, origin.status, origin.error, engine.config.value_bytes_max)

@@ -134,7 +134,7 @@ class StoredLimits:
             place.on_grant()
 
     def release_places(self, workflow_id: str, *, is_finished: bool) -> None:
-        """An execution has finished, or is paused. A paused one keeps its places if it has begun, and leaves the queue if not."""
+        """An execution has finished, is paused or lacks its code. An unfinished one keeps its places only if it has begun."""
         self._end_inherited(workflow_id)
         for place in self.places_of_execution(workflow_id):
             has_begun = place.ticket.phase is Phase.BEGUN

@@ -225,6 +225,91 @@ async def test_a_run_that_was_meant_for_the_newest_version_takes_it_when_the_cod
         assert [await handle.result(60) for handle in handles] == [3] * 3
 
 
+@in_virtual_time
+async def test_a_retry_or_a_fork_on_a_deleted_version_is_refused() -> None:
+    deploy(2)
+    async with await opened(InMemoryStore.open(), park_after=0) as node:
+        handle = await node.submit(ORDER)
+        await asyncio.sleep(1)
+        await handle.terminate()
+        deploy(3)
+        for repair in (handle.retry, partial(handle.fork, 1), partial(handle.fork, 1, force=True)):
+            with pytest.raises(durable.WorkflowError, match=r"version 2 .* no longer registered.*from_start=True"):
+                await repair()
+        assert list((await node.retry(status=Status.CANCELLED)).refused) == [handle.workflow_id]
+        assert [one.status for one in await node.list()] == [Status.CANCELLED]
+        await handle.retry(from_start=True, force=True)
+        await handle.send("go")
+        assert await handle == 3
+
+
+@in_virtual_time
+async def test_a_retry_from_the_start_is_refused_if_only_a_deleted_version_takes_its_input() -> None:
+    deploy(2)
+    async with await opened(InMemoryStore.open()) as node:
+        handle = await node.submit(ORDER)
+        await handle.terminate()
+        deploy()
+
+        @durable.workflow(ORDER, version=3)
+        async def order(ctx: Context, cents: int) -> None: ...
+
+        with pytest.raises(durable.WorkflowError, match="does not fit the newest version"):
+            await handle.retry(from_start=True, force=True)
+
+
+@in_virtual_time
+async def test_a_parent_whose_child_has_lost_its_version_fails_again_and_can_be_retried_later() -> None:
+    deploy(2)
+    async with await opened(InMemoryStore.open(), park_after=0) as node:
+        handle = await node.submit(parent)
+        await asyncio.sleep(1)
+        await node.handle("order").terminate()
+        await asyncio.sleep(1)
+        deploy(3)
+        await handle.retry()
+        with pytest.raises(durable.WorkflowFailed, match="'order' cannot be retried"):
+            await handle.result(60)
+        await node.handle("order").retry(from_start=True, force=True)
+        await node.handle("order").send("go")
+        await handle.retry()
+        assert await handle.result(60) == 3
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@in_virtual_time
+async def test_only_an_execution_that_has_begun_holds_a_permit_without_its_version(
+    restarts: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    limit = durable.Limit(at_once=1)
+    deploy(2, limit=limit)
+    node = await opened(store := InMemoryStore.open(), park_after=0)
+    for workflow_id in ("begun", "queued"):
+        await node.submit(ORDER, workflow_id=workflow_id)
+        await asyncio.sleep(1)
+    if restarts:
+        await node.close()
+    deploy(3, limit=limit)
+    async with await opened(store, park_after=0) if restarts else node as node:
+        await node.handle("begun").send("go")
+        await asyncio.sleep(1)
+        await node.handle("begun").terminate()
+        assert await (await node.submit(ORDER, send=("go", None))).result(60) == 3
+        assert {line.split()[1] for line in caplog.messages if "holds a permit" in line} == {"'begun'"}
+        deploy(2, 3, limit=limit)
+        await node.handle("queued").send("go")
+        assert await node.handle("queued").result(60) == 2
+
+
+@in_virtual_time
+async def test_the_replay_check_gives_a_queued_submit_by_name_the_newest_version() -> None:
+    async with await open_node() as node:
+        await node._desk.ask(Submit(ORDER, 1, b"null", "by name"))  # as PostgreSQL hands it to a worker without the code
+        journal = await node.export("by name")
+    deploy(3)
+    assert check_replay(None, journal).operations == 0
+
+
 @durable.workflow("deploys-keyed", limit=durable.Limit(at_once=1, key=lambda number: 1 // number))
 async def keyed(ctx: Context, number: int) -> None:
     await ctx.receive("go")
