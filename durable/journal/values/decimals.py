@@ -12,13 +12,14 @@ Replay does not compare them. An execution that began before release 0.13 never 
 
 from __future__ import annotations
 
+import decimal
 import typing
 from decimal import Decimal
 from typing import Any
 
 import msgspec
 
-from durable.journal.values import marks
+from durable.journal.values import lost_classes, marks
 from durable.journal.values.type_introspection import (
     Field,
     bare_hint,
@@ -32,6 +33,21 @@ from durable.journal.values.untyped_keys import declared_fields, field_value, ha
 
 encode_marked = msgspec.json.Encoder(decimal_format=lambda amount: f"{marks.DECIMAL}{amount}").encode
 """Returns loaded JSON in which every `Decimal` has its mark."""
+
+
+def warn_of_context() -> None:
+    """Log once if the caller rounds otherwise than its functions and workflows will.
+
+    They inherit no context, because after a crash they run in another process, which must compute the same amounts.
+    """
+    for setting in "rounding", "prec":
+        value = getattr(decimal.getcontext(), setting)
+        if value != getattr(decimal.DefaultContext, setting):
+            warning = (
+                f"decimal.getcontext().{setting} is {value!r} here, but functions and workflows start from decimal.DefaultContext, "
+                f"as a new thread does. To give it to them, write `decimal.DefaultContext.{setting} = {value!r}` in their module."
+            )
+            lost_classes.log_once(warning, warning)
 
 
 def may_hold_undeclared(value: Any, hint: Any) -> bool:

@@ -3,6 +3,7 @@
 import collections
 import dataclasses
 import datetime
+import decimal
 import enum
 import http
 import uuid
@@ -14,7 +15,7 @@ from support.memory_nodes import asynchronous, open_node
 
 import durable
 from durable.journal.codec import encode_value, value_type
-from durable.journal.values import lost_classes
+from durable.journal.values import lost_classes, untyped_keys
 
 DAY = date(4242, 1, 1)
 
@@ -49,6 +50,7 @@ class Restoring:
 def _no_warning_yet(monkeypatch):
     monkeypatch.setattr(lost_classes, "_settled_sources", set())
     monkeypatch.setattr(lost_classes, "_value_counts", collections.Counter())
+    monkeypatch.setattr(untyped_keys, "_warned_names", set())
 
 
 def warnings_for(value, hint, caplog):
@@ -108,7 +110,7 @@ def test_value_that_loses_nothing_or_only_as_declared_gets_no_warning(value, hin
     assert warnings_for(value, hint, caplog) == []
 
 
-def test_state_and_messages_get_no_warning_because_only_their_reader_knows_the_type(caplog):
+def test_message_gets_no_warning_because_only_its_reader_knows_the_type(caplog):
     encode_value({"due": DAY}, "message")
     assert not caplog.messages
 
@@ -192,3 +194,62 @@ async def test_side_effect_is_named_once_although_its_name_varies(caplog):
         await (await node.submit(draws_ids))
     [warning] = caplog.messages
     assert warning.endswith("declare it as UUID, in the `type` of this side effect.")
+
+
+async def run_with_state(key, value, **reading):
+    @durable.workflow("lost-fees")
+    async def fees(ctx) -> bool:
+        ctx.state[key] = value
+        await ctx.sleep(0.01)
+        return key in ctx.state and ctx.state.get(key, **reading) == ctx.state.get(key, **reading) == value
+
+    async with await open_node(park_after=0) as node:
+        return await (await node.submit(fees))
+
+
+@pytest.mark.parametrize(("key", "value", "hint", "problem"), [
+    ("last_fee", DAY, date, "state['last_fee'] has the class date"),
+    ("4242-4242", [DAY], list[date], "state[...][0] has the class date"),
+    ("seats", {1: "Ada"}, dict[int, str], "state holds a dict whose int keys"),
+])  # fmt: skip
+@asynchronous
+async def test_state_is_named_once_if_it_is_read_without_its_type(key, value, hint, problem, caplog, own_registrations):
+    assert await run_with_state(key, value, type=hint)
+    assert not caplog.messages
+    assert not await run_with_state(key, value)
+    [warning] = caplog.messages
+    assert warning.startswith(f"lost-fees: {problem}")
+    assert warning.endswith("in the `type` of `ctx.state.get`.")
+
+
+@pytest.mark.parametrize("value", [7, {"a": [None]}, decimal.Decimal("2.50"), [decimal.Decimal(1)]], ids=str)
+@asynchronous
+async def test_state_that_comes_back_whole_gets_no_warning(value, caplog, own_registrations):
+    assert await run_with_state("total", value)
+    assert not caplog.messages
+
+
+def test_record_without_a_place_for_hints_is_told_to_become_a_dataclass(caplog):
+    instalment_class = collections.namedtuple("Instalment", "due")
+    [warning] = warnings_for([instalment_class(DAY)], list[instalment_class], caplog)
+    assert warning.endswith("make Instalment a dataclass with a hint for each field, and declare it as date.")
+
+
+@asynchronous
+async def test_rounding_that_functions_would_not_see_is_named_with_an_edit_that_works(caplog, monkeypatch, own_registrations):
+    async def rounded():
+        with decimal.localcontext(rounding=decimal.ROUND_HALF_UP):
+            round_off = durable.function("lost-round")(lambda: decimal.Decimal("2.5").quantize(1))
+
+            @durable.workflow("lost-vat")
+            async def vat(ctx):
+                return await ctx.call(round_off), decimal.Decimal("2.5").quantize(1)
+
+        async with await open_node() as node:
+            return await (await node.submit(vat))
+
+    assert await rounded() == [2, 2]
+    [warning] = caplog.messages
+    assert "`decimal.DefaultContext.rounding = 'ROUND_HALF_UP'`" in warning
+    monkeypatch.setattr(decimal.DefaultContext, "rounding", "ROUND_HALF_UP")
+    assert await rounded() == [3, 3]
