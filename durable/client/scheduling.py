@@ -12,8 +12,10 @@ from datetime import datetime
 from functools import partial
 from itertools import islice, takewhile
 
+from msgspec.structs import replace
+
 from durable.client.arguments import check_text, checked_moment
-from durable.client.backfill_repeats import without_repeats
+from durable.client.backfill_repeats import id_for_time, without_repeats
 from durable.client.bulk import in_batches
 from durable.client.desk import Desk
 from durable.client.listing import Schedules
@@ -59,7 +61,9 @@ async def trigger(desk: Desk, entropy: Entropy, name: str, at: datetime | None) 
     if at is not None and not 0 <= at.timestamp() < _YEAR_3000_S:
         raise ValueError(f"at is {at}; a schedule has no times before 1970 or after 2999")
     _, bookmark = await _schedule_named(desk, name)
-    request = _run_of(bookmark.plan, at_s, "" if at is not None else f"/{entropy.random_bytes(4).hex()}")
+    request = _run_of(bookmark.plan, at_s)
+    run_id = f"{request.workflow_id}/{entropy.random_bytes(4).hex()}" if at is None else await id_for_time(desk, bookmark, at_s)
+    request = replace(request, workflow_id=run_id)
     if not await _start(desk, request):
         raise WorkflowAlreadyExists(f"{request.workflow_id!r} has run, and was purged less than an hour ago. Nothing was started.")
     return request.workflow_id
@@ -107,11 +111,11 @@ async def _schedule_named(desk: Desk, name: str) -> tuple[WorkflowMetadata, Book
     raise WorkflowNotFound(f"there is no schedule named {name!r}. Nothing was started.")
 
 
-def _run_of(plan: Declaration, at: int, suffix: str = "") -> Submit:
+def _run_of(plan: Declaration, at: int) -> Submit:
     """The owner checks the input and chooses the version, because the plan may be older than the code."""
     label = plan.times.label(at)
     input_json = plan.input_at(label, plan.times.zone)
-    return Submit(plan.workflow, None, input_json, f"{plan.name}/{label}{suffix}", plan.module, planned_version=plan.version)
+    return Submit(plan.workflow, None, input_json, f"{plan.name}/{label}", plan.module, planned_version=plan.version)
 
 
 async def _start(desk: Desk, request: Submit) -> bool:

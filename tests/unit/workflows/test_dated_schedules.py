@@ -244,3 +244,49 @@ def test_a_workflow_that_lacks_its_input_is_told_of_the_type_hint():
         durable.schedule("billing", unhinted, **EARLY)
     with pytest.raises(durable.WorkflowError, match="`day: date`"):
         plan.checked(1_000)
+
+
+@pytest.mark.parametrize("delay_s", [60, 20 * HOUR], ids=["before its run", "after its run"])
+@pytest.mark.parametrize(("old", "new", "new_time"), [(EARLY, LATE, (23, 0)), (LATE, EARLY, (2, 30))])
+@in_virtual_time
+async def test_a_trigger_at_the_new_time_does_not_repeat_the_day_of_a_move(old, new, new_time, delay_s):
+    await asyncio.sleep(12 * HOUR)
+    async with await open_node() as node:
+        await node.schedule("billing", bill, missed="all", **old)
+        await asyncio.sleep(60)
+        await node.schedule("billing", bill, missed="all", **new)
+        await asyncio.sleep(delay_s)
+        for _ in range(2):
+            await (await node.trigger("billing", at=datetime(2025, 1, 1, *new_time, tzinfo=UTC)))
+            await asyncio.sleep(DAY)
+    assert_each_day_once(at_least=2)
+
+
+@pytest.mark.parametrize("day", [2, 3, 4, 5, 6])
+@pytest.mark.parametrize("paused_days", [0, 2])
+@in_virtual_time
+async def test_a_trigger_does_not_repeat_a_day_that_a_paused_schedule_still_owes(day, paused_days):
+    async with await open_node() as node:
+        await node.schedule("billing", bill, missed="all", **LATE)
+        await asyncio.sleep(DAY)
+        await node.handle("schedule:billing").pause()
+        await asyncio.sleep(2.5 * DAY)
+        await node.schedule("billing", bill, missed="all", **EARLY)
+        await (await node.trigger("billing", at=datetime(2025, 1, day, 2, 30, tzinfo=UTC)))
+        await asyncio.sleep(paused_days * DAY)
+        await node.handle("schedule:billing").resume()
+        await asyncio.sleep((3 - paused_days) * DAY)
+    assert sorted(each.day for each in BILLED) == [1, 2, 3, 4, 5, 6, 7]
+
+
+@in_virtual_time
+async def test_a_move_during_a_pause_starts_one_day_at_the_resume_if_missed_is_latest():
+    async with await open_node() as node:
+        await node.schedule("billing", bill, missed="latest", **LATE)
+        await asyncio.sleep(DAY)
+        await node.handle("schedule:billing").pause()
+        await node.schedule("billing", bill, missed="latest", **EARLY)
+        await asyncio.sleep(3.5 * DAY)
+        await node.handle("schedule:billing").resume()
+        await asyncio.sleep(DAY)
+    assert [day.day for day in BILLED] == [1, 5, 6]
