@@ -31,7 +31,8 @@ def lost_changes(workflow: ast.AsyncFunctionDef, context_name: str) -> Iterator[
 
 def _edit(statement: ast.AST, read: ast.expr, key: ast.expr, context_name: str) -> str:
     """The edit names the key twice, and another task must not assign the value between the read and the assignment."""
-    to_compute_first: list[ast.expr] = [node for node in ast.walk(statement) if isinstance(node, ast.Await)]
+    # The outermost expression comes first, and keeps an ``await`` under its condition or in its comprehension.
+    to_compute_first = [node for node in ast.walk(statement) if _awaits_apart_from(node, read)]
     if any(isinstance(node, ast.Call) for node in ast.walk(key)):
         to_compute_first.append(key)
     if to_compute_first:
@@ -42,6 +43,13 @@ def _edit(statement: ast.AST, read: ast.expr, key: ast.expr, context_name: str) 
         f"Assign the value again:\n    changed = {ast.unparse(read)}\n    {change}\n"
         f"    {context_name}.state[{ast.unparse(key)}] = changed\n{_for_open_executions(statement, context_name)}"
     )
+
+
+def _awaits_apart_from(node: ast.AST, read: ast.expr) -> bool:
+    """Whether this is an expression with an ``await`` that a variable can stand for, and that doesn't contain the read."""
+    parts = list(ast.walk(node))
+    is_whole_value = isinstance(node, ast.expr) and not isinstance(node, ast.Starred | ast.Slice)
+    return is_whole_value and read not in parts and any(isinstance(part, ast.Await) for part in parts)
 
 
 def _copies_that_are_only_changed(workflow: ast.AsyncFunctionDef, context_name: str) -> Iterator[tuple[int, str]]:

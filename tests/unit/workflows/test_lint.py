@@ -251,6 +251,24 @@ async def test_once_keeps_the_deadline_of_a_policy_that_only_the_run_shows() -> 
             await (await runtime.submit(sell)).result(3600)
 
 
+@in_virtual_time
+async def test_once_keeps_its_own_safe_retries_against_a_policy_that_only_the_run_shows() -> None:
+    refusals = [ConnectionRefusedError(), ConnectionRefusedError()]
+
+    @durable.function("lint-down-bank", once=True, retry=RetryPolicy(retry_if=lambda error: type(error) is ConnectionRefusedError))
+    async def charge() -> str:
+        if refusals:
+            raise refusals.pop()
+        return "paid"
+
+    @workflow
+    async def sell(ctx: Any) -> Any:
+        return await ctx.call("lint-down-bank", retry=RetryPolicy())
+
+    async with durable.open("memory:") as runtime:
+        assert await (await runtime.submit(sell)) == "paid"
+
+
 @pytest.mark.parametrize("body", ["def on_done(operation): c.call(f)", "sorted(x, key=lambda n: -c.call(f, n))"])
 def test_a_function_that_cannot_await_is_not_told_to(body: str, tmp_path: Path) -> None:
     [warning] = warnings_about(body, tmp_path)
@@ -262,6 +280,8 @@ def test_a_function_that_cannot_await_is_not_told_to(body: str, tmp_path: Path) 
     [
         ("c.state['a'].append(await c.call(f))", "First compute `await c.call(f)`"),
         ("c.state[await c.receive('key')].append(1)", "First compute `await c.receive('key')`"),
+        ("c.state['a'].append(await c.call(f) if due else 0)", "First compute `await c.call(f) if due else 0`"),
+        ("c.state['a'].extend([await c.call(f, n) for n in x])", "First compute `[await c.call(f, n) for n in x]`"),
         ("c.state[next(keys)].append(1)", "First compute `next(keys)`"),
         ("x = sum(n for n in x if c.call(f, n))", "a list comprehension"),
     ],
