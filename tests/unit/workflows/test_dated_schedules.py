@@ -272,8 +272,9 @@ async def test_a_trigger_does_not_repeat_a_day_that_a_paused_schedule_still_owes
         await node.handle("schedule:billing").pause()
         await asyncio.sleep(2.5 * DAY)
         await node.schedule("billing", bill, missed="all", **EARLY)
-        await (await node.trigger("billing", at=datetime(2025, 1, day, 2, 30, tzinfo=UTC)))
         await asyncio.sleep(paused_days * DAY)
+        await node.schedule("billing", bill, missed="all", **EARLY)  # as at a restart
+        await (await node.trigger("billing", at=datetime(2025, 1, day, 2, 30, tzinfo=UTC)))
         await node.handle("schedule:billing").resume()
         await asyncio.sleep((3 - paused_days) * DAY)
     assert sorted(each.day for each in BILLED) == [1, 2, 3, 4, 5, 6, 7]
@@ -290,3 +291,27 @@ async def test_a_move_during_a_pause_starts_one_day_at_the_resume_if_missed_is_l
         await node.handle("schedule:billing").resume()
         await asyncio.sleep(DAY)
     assert [day.day for day in BILLED] == [1, 5, 6]
+
+
+@in_virtual_time
+async def test_a_day_that_a_move_in_a_long_pause_has_overtaken_counts_as_the_latest():
+    async with await open_node() as node:
+        await node.schedule("billing", bill, missed="latest", cron="0 23 * * wed")
+        await asyncio.sleep(7.5 * DAY)
+        await node.handle("schedule:billing").pause()
+        await node.schedule("billing", bill, missed="latest", cron="30 2 * * wed")
+        await asyncio.sleep(3 * DAY)
+        await node.handle("schedule:billing").resume()
+        await asyncio.sleep(7 * DAY)
+    assert [day.day for day in BILLED] == [1, 8, 15]
+
+
+@in_virtual_time
+async def test_a_trigger_after_a_move_knows_a_day_that_was_just_purged():
+    async with await open_node() as node:
+        await node.schedule("billing", bill, missed="all", **EARLY)
+        await asyncio.sleep(12 * HOUR)
+        await node.schedule("billing", bill, missed="all", **LATE)
+        await node.purge(0)
+        with pytest.raises(durable.WorkflowAlreadyExists):
+            await node.trigger("billing", at=datetime(2025, 1, 1, 23, tzinfo=UTC))
