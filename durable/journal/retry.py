@@ -13,7 +13,7 @@ from __future__ import annotations
 import inspect
 import random
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
@@ -162,6 +162,13 @@ def repeats_any_error(policy: RetryPolicy) -> bool:
     """Whether a policy runs a function again after an error that its author has not picked. ``once=True`` forbids that."""
     excludes_every_error = Exception in policy.no_retry or BaseException in policy.no_retry
     return policy.max_attempts != 1 and policy.retry_if is None and not excludes_every_error
+
+
+def for_errors_of(own_policy: RetryPolicy, call_policy: RetryPolicy) -> RetryPolicy:
+    """Return a call's policy, narrowed to the errors that the function's own policy has picked as safe to repeat."""
+    if own_policy.retry_if is None:
+        return replace(call_policy, max_attempts=1)  # its deadline still bounds `TryAgain`
+    return replace(call_policy, retry_if=own_policy.retry_if, no_retry=(*call_policy.no_retry, *own_policy.no_retry))
 
 
 def checked_policy(subject: str, retry: Any) -> RetryPolicy | None:

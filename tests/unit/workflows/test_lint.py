@@ -251,8 +251,9 @@ async def test_once_keeps_the_deadline_of_a_policy_that_only_the_run_shows() -> 
             await (await runtime.submit(sell)).result(3600)
 
 
+@pytest.mark.parametrize(("attempts_max", "outcome"), [(3, "paid"), (2, "refused")])
 @in_virtual_time
-async def test_once_keeps_its_own_safe_retries_against_a_policy_that_only_the_run_shows() -> None:
+async def test_once_keeps_its_safe_retries_within_a_policy_that_only_the_run_shows(attempts_max: int, outcome: str) -> None:
     refusals = [ConnectionRefusedError(), ConnectionRefusedError()]
 
     @durable.function("lint-down-bank", once=True, retry=RetryPolicy(retry_if=lambda error: type(error) is ConnectionRefusedError))
@@ -263,10 +264,13 @@ async def test_once_keeps_its_own_safe_retries_against_a_policy_that_only_the_ru
 
     @workflow
     async def sell(ctx: Any) -> Any:
-        return await ctx.call("lint-down-bank", retry=RetryPolicy())
+        try:
+            return await ctx.call("lint-down-bank", retry=RetryPolicy(max_attempts=attempts_max))
+        except ConnectionRefusedError:
+            return "refused"
 
     async with durable.open("memory:") as runtime:
-        assert await (await runtime.submit(sell)) == "paid"
+        assert await (await runtime.submit(sell)) == outcome
 
 
 @pytest.mark.parametrize("body", ["def on_done(operation): c.call(f)", "sorted(x, key=lambda n: -c.call(f, n))"])
