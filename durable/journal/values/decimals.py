@@ -12,6 +12,7 @@ Replay does not compare them. An execution that began before release 0.13 never 
 
 from __future__ import annotations
 
+import contextvars
 import decimal
 import typing
 from decimal import Decimal
@@ -40,9 +41,11 @@ def warn_of_context() -> None:
 
     They inherit no context, because after a crash they run in another process, which must compute the same amounts.
     """
-    for setting in "rounding", "prec":
-        value = getattr(decimal.getcontext(), setting)
-        if value != getattr(decimal.DefaultContext, setting):
+    # In a copy, because `getcontext` would give the thread its context now, before the program has changed `DefaultContext`.
+    context = contextvars.copy_context().run(decimal.getcontext)
+    for setting, value_in_python in ("rounding", decimal.ROUND_HALF_EVEN), ("prec", 28):
+        value = getattr(context, setting)
+        if value not in (value_in_python, getattr(decimal.DefaultContext, setting)):
             warning = (
                 f"decimal.getcontext().{setting} is {value!r} here, but functions and workflows start from decimal.DefaultContext, "
                 f"as a new thread does. To give it to them, write `decimal.DefaultContext.{setting} = {value!r}` in their module."

@@ -1,6 +1,7 @@
 """The log names a value that will come back without its class: once, with its place and the hint to write, not its content."""
 
 import collections
+import contextvars
 import dataclasses
 import datetime
 import decimal
@@ -253,3 +254,17 @@ async def test_rounding_that_functions_would_not_see_is_named_with_an_edit_that_
     assert "`decimal.DefaultContext.rounding = 'ROUND_HALF_UP'`" in warning
     monkeypatch.setattr(decimal.DefaultContext, "rounding", "ROUND_HALF_UP")
     assert await rounded() == [3, 3]
+
+
+@pytest.mark.parametrize("has_context", [False, True])
+def test_default_context_may_be_changed_after_a_definition(has_context, caplog, monkeypatch, own_registrations):
+    def program():
+        if has_context:
+            decimal.getcontext()
+        durable.function("lost-first")(lambda: None)
+        monkeypatch.setattr(decimal.DefaultContext, "rounding", decimal.ROUND_HALF_UP)
+        durable.function("lost-second")(lambda: None)
+        return decimal.getcontext().rounding
+
+    assert contextvars.Context().run(program) == (decimal.ROUND_HALF_EVEN if has_context else decimal.ROUND_HALF_UP)
+    assert not caplog.messages
