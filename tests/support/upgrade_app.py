@@ -180,7 +180,9 @@ def opened(kind, where, *more):
 
         config = ClusterConfig(more[0], more[1], seed_nodes=more[2:], gossip_interval=0.5, rpc_timeout=90)
         return ClusterNode(config, durable.NodeStorage.make(durable.storage.open_store(where)))
-    return getattr(durable, kind)(where, durable.NodeConfig(serves=["bank"] if "--bank" in more else []))
+    if "--bank" in more:
+        return durable.open(where, durable.NodeConfig(serves=["bank"]))
+    return getattr(durable, kind)(where)
 
 
 async def main():
