@@ -752,6 +752,9 @@ WRONG["called_off"] = {
     return "cancelled"
 """,
     "Nobody cancels `order-7`, and it is not shipped": f"""{ORDER}{GOODS}
+    return "cancelled"
+""",
+    "lacks its `await`": f"""{ORDER}{GOODS}
     if ctx.receive("cancel", str, timeout=0):
         return "cancelled"
     return await ctx.call(ship, order)

@@ -79,12 +79,12 @@ def test_values_cross_processes_and_are_shown_as_summaries(tmp_path: Path) -> No
 def test_lost_class_of_a_result_from_a_process_reaches_the_parents_log_once():
     program = """
         import logging, sys
-        from decimal import Decimal
+        from datetime import date
         import durable
 
         @durable.function(executor="process")
         def quote() -> dict:
-            return {"price": Decimal(12)}
+            return {"due": date(2030, 1, 1)}
 
         @durable.workflow
         async def order(ctx):
@@ -95,4 +95,4 @@ def test_lost_class_of_a_result_from_a_process_reaches_the_parents_log_once():
             runtime.submit(order).result()
     """
     [line] = output_of(program).splitlines()
-    assert line.startswith("WARNING:durable:quote: result['price'] has the class Decimal")
+    assert line.startswith("WARNING:durable:quote: result['due'] has the class date")

@@ -26,7 +26,7 @@ ORDER_COUNT = 20
 SLEEPER = """
 config = durable.NodeConfig(keep=30 * 86_400)
 
-@durable.workflow
+@durable.workflow("fleet-remind")
 async def remind(ctx) -> None:
     await ctx.sleep(14 * 86_400)
 """
@@ -79,7 +79,7 @@ def client(fleet: Clocks) -> Iterator[BlockingClient]:
 
 def submit(client: BlockingClient, prefix: str) -> None:
     for number in range(ORDER_COUNT):
-        client.submit("remind", workflow_id=f"{prefix}-sleeper-{number}")
+        client.submit("fleet-remind", workflow_id=f"{prefix}-sleeper-{number}")
         client.submit("fleet-order", "tea", workflow_id=f"{prefix}-order-{number}").result(timeout=PATIENCE_S)
 
 
