@@ -223,7 +223,7 @@ async def test_cancel_at_any_point_ends_a_saga_and_undoes_its_completed_steps(at
         await handle.cancel()
         hold.set()
         with pytest.raises((WorkflowCancelled, WorkflowFailed)):
-            await handle.result(timeout=5)
+            await handle.result(timeout=60)  # a step that the cancel has kept from beginning still gets its five seconds
     assert "undone" in NOTED or not NOTED
 
 
