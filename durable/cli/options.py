@@ -43,6 +43,13 @@ def add_labels(parser: ArgumentParser, what: str) -> None:
     parser.add_argument("--label", dest="labels", action=_AddLabel, metavar="NAME=VALUE", help=f"{what}; may be repeated")
 
 
+def store_of(text: str) -> str:
+    """A path or a URL. An unset variable of the shell must not stand for the default store."""
+    if not text:
+        raise ArgumentTypeError("it is empty; name a store, or leave the option out")
+    return text
+
+
 def status_of(text: str) -> Status:
     """A status, in upper or lower case."""
     try:
@@ -60,6 +67,13 @@ def seeds_of(text: str) -> list[NodeAddress]:
         return parse_seeds(text)
     except ValueError as error:
         raise ArgumentTypeError(str(error)) from None
+
+
+def some_seeds_of(text: str) -> list[NodeAddress]:
+    """Like `seeds_of`. An unset variable of the shell must not stand for the default store."""
+    if not (seeds := seeds_of(text)):
+        raise ArgumentTypeError("it is empty; name a node, or leave the option out")
+    return seeds
 
 
 def duration_of(text: str) -> float:

@@ -20,7 +20,10 @@ from durable.cli.replay import import_target
 from durable.cli.store_access import (
     steer,
 )
+from durable.client import outcomes
 from durable.client.base import Client
+from durable.client.outcomes import Outcome
+from durable.errors import OutcomeUnknown
 from durable.journal.codec import MISSING, SUMMARIES
 from durable.workflows.registry import REGISTRY
 
@@ -98,17 +101,30 @@ def _submit(options: argparse.Namespace) -> int:
 
 
 def _pause(options: argparse.Namespace) -> int:
-    steer(options, lambda client: client.handle(options.id).pause())
+    if steer(options, lambda client: outcomes.pause(client.handle(options.id))) is Outcome.NEEDLESS:
+        complain(f"nothing to do: {options.id!r} has been paused already")
     return OK
 
 
 def _resume(options: argparse.Namespace) -> int:
-    steer(options, lambda client: client.handle(options.id).resume())
+    if steer(options, lambda client: outcomes.resume(client.handle(options.id))) is Outcome.NEEDLESS:
+        complain(f"nothing to do: {options.id!r} is not paused")
     return OK
 
 
 def _send(options: argparse.Namespace) -> int:
-    steer(options, lambda client: client.handle(options.id).send(options.channel, options.value, options.key))
+    async def send(client: Client) -> Outcome:
+        try:
+            outcome = await outcomes.send(client.handle(options.id), options.channel, options.value, options.key)
+        except OutcomeUnknown as error:
+            raise OutcomeUnknown(f"{error} To repeat it, add --key={shlex.quote(error.request_id or '')}") from error
+        if outcome is Outcome.NEEDLESS:
+            complain("a message with this key was sent before, so this one counts only if that one is set aside")
+        elif outcome is Outcome.RECORDED and not client._is_unattended:
+            complain(f"recorded, but no step has received it yet. If one should have, check the channel, {options.channel!r}.")
+        return outcome
+
+    steer(options, send)
     return OK
 
 

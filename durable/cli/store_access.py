@@ -18,6 +18,7 @@ from durable.cli.output import (
     complain,
 )
 from durable.client.base import Client
+from durable.client.outcomes import Outcome
 from durable.errors import StoreError, StoreLocked
 from durable.opening import connect
 from durable.storage.format import moved_to
@@ -34,19 +35,30 @@ BUSY_S = 10.0
 
 
 def steer(options: argparse.Namespace, ask: Callable[[Client], Awaitable[T]]) -> T:
-    if is_remote(options):
-        return ask_remote(options, ask)
+    """Return what ``ask`` returns, and say so if its request waits for a process to run the workflows.
 
-    needs_host = getattr(options, "wait", False)
-    is_immediate = getattr(options, "is_immediate", False)
-    return asyncio.run(_ask_folder(given_folder(options.store).resolve(), ask, needs_host=needs_host, is_immediate=is_immediate))
-
-
-async def _ask_folder(folder: Path, ask: Callable[[Client], Awaitable[T]], *, needs_host: bool, is_immediate: bool = False) -> T:
-    """Ask the folder's host. If it has none, record the request in the folder.
-
-    A request that only reads or deletes ``is_immediate``: it leaves nothing for the next host to do.
+    A command that only reads or deletes has the option ``is_immediate``: it leaves nothing for that process to do.
     """
+
+    async def ask_and_tell(client: Client) -> T:
+        operators_client = await client._for_operator(BUSY_S)
+        answer = await ask(operators_client)
+        has_left_work = not getattr(options, "is_immediate", False) and answer is not Outcome.NEEDLESS and answer != []
+        # The second look is for a worker that has started meanwhile.
+        if has_left_work and operators_client._is_unattended and (await client._for_operator(0))._is_unattended:
+            complain(f"recorded. Nobody runs the workflows of {where} now; they continue when a program opens it")
+        return answer
+
+    if is_remote(options):
+        where = "this database"
+        return ask_remote(options, ask_and_tell)
+    folder = given_folder(options.store).resolve()
+    where = str(folder)
+    return asyncio.run(_ask_folder(folder, ask_and_tell, needs_host=getattr(options, "wait", False)))
+
+
+async def _ask_folder(folder: Path, ask: Callable[[Client], Awaitable[T]], *, needs_host: bool) -> T:
+    """Ask the folder's host. If it has none, record the request in the folder."""
     from durable.runtime.offline import unattended
     from durable.storage.folder_lock import is_held
     from durable.storage.host_file import holders_host_file
@@ -56,10 +68,7 @@ async def _ask_folder(folder: Path, ask: Callable[[Client], Awaitable[T]], *, ne
         if not is_held(folder):
             with contextlib.suppress(StoreLocked):  # another process was quicker
                 async with unattended(folder, encryption.given_keyring()) as client:
-                    answer = await ask(client)
-                if not is_immediate:
-                    complain(f"recorded. Nobody runs the workflows of {folder} now; they continue when a program opens it")
-                return answer
+                    return await ask(client)
         elif (card := holders_host_file(folder)) is not None and card.port:
             break
         await asyncio.sleep(0.05)

@@ -37,17 +37,22 @@ class Matches:
         self.missing: dict[int, DurableError] = {}
         """As in `Executions`."""
 
-    async def search(self, client: Client, status: Status | str, **filters: Any) -> None:
-        """Add every page of `Client.latest`."""
+    def add(self, execution: WorkflowMetadata) -> None:
+        self.by_id[execution.workflow_id] = replace(execution, input_json="null", error=None)
+        if execution.error is not None and execution.error.qualname == SagaRollbackFailed.__qualname__:
+            self.failed_rollback_ids.add(execution.workflow_id)
+        if is_unstarted_child(execution.error):
+            self.unstarted_ids.add(execution.workflow_id)
+
+    async def search(
+        self, client: Client, status: Status | str | None, keeps: Callable[[WorkflowMetadata], bool] | None = None, **filters: Any
+    ) -> None:
+        """Add every page of `Client.latest`, or what ``keeps`` accepts of it."""
         before = None
         while True:
             page = await client.latest(AT_ONCE, status=status, before=before, **filters)
-            self.by_id |= {execution.workflow_id: replace(execution, input_json="null", error=None) for execution in page}
-            for execution in page:
-                if execution.error is not None and execution.error.qualname == SagaRollbackFailed.__qualname__:
-                    self.failed_rollback_ids.add(execution.workflow_id)
-                if is_unstarted_child(execution.error):
-                    self.unstarted_ids.add(execution.workflow_id)
+            for execution in filter(keeps, page):
+                self.add(execution)
             self.busy_ids |= page.doing.keys()
             self.missing |= page.missing
             if (before := page.more) is None:

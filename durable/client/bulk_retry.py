@@ -10,8 +10,9 @@ from __future__ import annotations
 
 from collections.abc import Set
 from contextlib import suppress
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
+from durable.client.arguments import checked_statuses
 from durable.client.bulk import Matches, in_batches, in_waves
 from durable.client.listing import Retried
 from durable.client.requests import JournalOf, start_of
@@ -45,14 +46,28 @@ class _Parent(NamedTuple):
     """Those of them whose end the parent never heard of."""
 
 
-class BulkRetry:
-    """One call of `Client.retry`."""
+async def find_retryable(client: Client, status: Status | str, **filters: Any) -> Matches:
+    """Return the executions that match. Raises `ValueError` if the filters may be a slip."""
+    if not {Status.FAILED, Status.CANCELLED}.intersection(checked_statuses(status) or ()):
+        raise ValueError(f"status is {status!r:.80}; only FAILED and CANCELLED executions can be retried")
+    if "" in (filters.get("workflow"), filters.get("text")):
+        raise ValueError("a filter is empty. Nothing was retried. To retry every execution, leave the filter out.")
+    matches = Matches()
+    await matches.search(client, status, **filters)
+    return matches
 
-    def __init__(self, client: Client, matches: Matches, *, from_start: bool, detached: bool) -> None:
+
+class BulkRetry:
+    """One call of `Client.retry`. Another with the same ``request_id`` leaves alone what this one has retried."""
+
+    def __init__(
+        self, client: Client, matches: Matches, *, from_start: bool, detached: bool, request_id: str | None = None
+    ) -> None:
         self._client = client
         self._matches = matches
         self._from_start = from_start
         self._detached = detached
+        self._request_id = request_id
         self._addresses: dict[str, Address] = {}
         """For each child that may be detached, the entry that has started it. The parent's id alone may have been used again."""
         self._parents: dict[str, _Parent] = {}
@@ -88,7 +103,7 @@ class BulkRetry:
     async def _retry(self, workflow_id: str) -> None:
         if self._is_ended_schedule(workflow_id):
             raise WorkflowError("this execution is a schedule that was ended. Declare it, or retry it by its id.")
-        await self._client.handle(workflow_id).retry(from_start=self._from_start)
+        await self._client.handle(workflow_id).retry(from_start=self._from_start, request_id=self._request_id)
 
     def _rank(self, workflow_id: str) -> int:
         """A child goes before its parent, which would otherwise get the child's old failure."""

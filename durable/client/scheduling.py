@@ -6,6 +6,7 @@ so that time does not run again while the store has its run. `durable.client.bac
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -19,6 +20,7 @@ from durable.client.backfill_repeats import id_for_time, without_repeats
 from durable.client.bulk import in_batches
 from durable.client.desk import Desk
 from durable.client.listing import Schedules
+from durable.client.past_runs import LABEL_PATTERN
 from durable.client.requests import Metadata, ReplyTo, Submit
 from durable.client.versions import VersionInUse
 from durable.errors import WorkflowAlreadyExists, WorkflowError, WorkflowNotFound
@@ -89,6 +91,24 @@ async def backfill(desk: Desk, name: str, since: datetime, until: datetime | Non
     span_s = range(since_ms // 1000, until_ms // 1000 + 1)
     times = await without_repeats(desk, bookmark, execution.created_at, run_ids, span_s)
     return [run_ids[at] for at in times if await _start(desk, requests[at])]
+
+
+async def plan_of(desk: Desk, name: str) -> Declaration | None:
+    """Return the latest declaration of a schedule, or None if there is no such schedule, or it has ended."""
+    with suppress(WorkflowNotFound):
+        one = await desk.ask(Metadata(SCHEDULE_ID + name))
+        if one.workflow == SCHEDULE_WORKFLOW and not one.status.finished:
+            return Bookmark.of(one, await _latest_plan(desk, one)).plan
+    return None
+
+
+def is_run_of(name: str, workflow_id: str) -> bool:
+    """Whether a schedule or its trigger has chosen this id.
+
+    >>> is_run_of("bill", "bill/2030-01-31T06:00+01:00"), is_run_of("bill", "bill/eu/2030-01-31T06:00+01:00")
+    (True, False)
+    """
+    return re.fullmatch(f"{re.escape(name)}/{LABEL_PATTERN}(/[0-9a-f]{{8}})?", workflow_id) is not None
 
 
 async def _latest_plans(desk: Desk, executions: Sequence[WorkflowMetadata]) -> list[bytes | None]:

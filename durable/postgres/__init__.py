@@ -14,8 +14,8 @@ A worker is the engine of `durable.runtime` with the database as its log. Worker
 4. `startup_checks`, `copies`, `worker_session` and `assignment`: which workers may start, which are alive, and which partitions
    each of them runs.
 5. `request_queue`, `id_reservations`, `submit_checks`, `snapshot_reads`, `followed_rows` and `sql_desk`: how any process reaches an
-   execution. `searches` and `label_rows` find and count executions, and `purging` deletes them. `surveys` lists the limits
-   and the workers.
+   execution. `searches` and `label_rows` find and count executions, and `purging` deletes them. `surveys` lists the limits,
+   the workers and the waiting requests. `operator_desk` answers an operator if no worker runs.
 6. `runtime` wires these together.
 7. `caller_transaction` and `driver_adapters`: requests in the application's own transaction.
 8. `transactions`, `pool`, `orm_sqlalchemy` and `orm_django`: steps that commit together with their result.

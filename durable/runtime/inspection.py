@@ -9,6 +9,7 @@ from itertools import chain, takewhile
 
 import msgspec
 
+from durable.client.backlog import MESSAGES_MAX, Backlog, Unread
 from durable.client.limits import LimitReport
 from durable.client.past_runs import PastRuns, time_of_run
 from durable.client.requests import Listing, RunsOfSchedule
@@ -40,6 +41,10 @@ def metadata(engine: Engine, workflow_id: str, status_row: StatusRow) -> Workflo
         awaited_limits = engine.calls.admission.awaited_limits(workflow_id)
         stored_metadata = msgspec.structs.replace(stored_metadata, waits_for_limits=awaited_limits)
     return msgspec.structs.replace(stored_metadata, status=status, owner=engine.config.node_id, epoch=epoch)
+
+
+def backlog(storage: NodeStorage, workflow_id: str, status_row: StatusRow) -> Backlog:
+    return Backlog([Unread.of(mail) for _, mail in storage.mail(workflow_id, status_row.incarnation, MESSAGES_MAX)])
 
 
 def list_executions(engine: Engine, limit: int) -> list[WorkflowMetadata]:

@@ -19,11 +19,24 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
+from durable.client.backlog import Backlog, Receipt
 from durable.client.following import Position, Recorded, StreamPage
 from durable.client.limits import LimitReport
 from durable.client.listing import Found, Mark, Totals
 from durable.client.past_runs import PastRuns
-from durable.client.requests import A, ClaimCall, Listing, Origin, Purge, ReportCall, Request, RunsOfSchedule, Search, Submit
+from durable.client.requests import (
+    A,
+    ClaimCall,
+    Listing,
+    Origin,
+    Purge,
+    Repairs,
+    ReportCall,
+    Request,
+    RunsOfSchedule,
+    Search,
+    Submit,
+)
 from durable.client.versions import VersionInUse, summed
 from durable.client.workers import WorkerReport
 from durable.errors import (
@@ -160,8 +173,7 @@ class LocalDesk:
                     raise WorkflowAlreadyExists(f"the id {new_id!r} is taken; nothing was forked")
                 raise not_found(new_id)
             assert isinstance(rows[0], Start)
-            other_way = "To run all of it on the newest version, submit it again, or retry a failure with from_start=True."
-            REGISTRY.check_not_deleted(rows[0], "nothing was forked", other_way)
+            manual_retry.check_may_fork(rows[0])
             if origin is not None:
                 all_rows = [*rows, *origin.later_rows]
                 history = RunHistory(origin.workflow_id, all_rows, origin.status, origin.error, engine.config.value_bytes_max)
@@ -247,6 +259,22 @@ class LocalDesk:
             return watchers.check_reply(workflow_id, status_row, reply)
 
         return await self._follow(workflow_id, timeout_s, read)
+
+    async def backlog(self, workflow_id: str) -> Backlog:
+        return await self._read_confirmed(workflow_id, partial(inspection.backlog, self._engine.storage, workflow_id))
+
+    async def receipt(self, workflow_id: str, key: str) -> Receipt | None:
+        storage = self._engine.storage
+
+        def read(_: StatusRow) -> Receipt | None:
+            row = storage.get(keys.request(workflow_id, key.encode()))
+            marker = message_acceptance.restart_marker_of(workflow_id, row)
+            return message_acceptance.read_receipt(row, marker is not None and storage.has(marker))
+
+        return await self._read_confirmed(workflow_id, read)
+
+    async def repairs(self, workflow_id: str, fork_numbers: list[int]) -> Repairs:
+        return await self._read_confirmed(workflow_id, partial(manual_retry.check_repairs, self._engine, workflow_id, fork_numbers))
 
     async def _follow(self, workflow_id: str, timeout_s: float | None, read: Callable[[StatusRow], T | None]) -> T | None:
         """Read after each write of an execution, until ``read`` finds something or the time is up."""

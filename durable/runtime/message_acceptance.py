@@ -25,6 +25,7 @@ from zlib import crc32
 
 from msgspec.structs import replace
 
+from durable.client.backlog import Receipt
 from durable.errors import EncodingError, JournalCorrupted, ReplayError
 from durable.journal import failures, keys
 from durable.journal.codec import is_type_missing
@@ -65,7 +66,7 @@ def is_repeat(engine: NodeState, workflow_id: str, mail: Mail) -> bool:
         return False
     receipt_kind = receipt[:1]
     receipt_data = receipt[1:]
-    if receipt_kind == RECEIVED and engine.request_row(workflow_id, keys.restart_marker(workflow_id, run=receipt_data)) == b"":
+    if (marker := restart_marker_of(workflow_id, receipt)) and engine.request_row(workflow_id, marker) == b"":
         # The run that received the message has been retried from the start, so the message is accepted again.
         if (execution := engine.find(workflow_id)) is not None:
             engine.batch(execution).writes.append((keys.reply(workflow_id, execution.incarnation, mail.key), None))
@@ -81,6 +82,18 @@ def is_repeat(engine: NodeState, workflow_id: str, mail: Mail) -> bool:
             engine.batch(execution).writes.append(mailbox.rewrite(arrival, replace(first_mail, correction=mail)))
         engine.scheduler.wake(execution)  # so that it is parked again
     return True
+
+
+def read_receipt(row: bytes | None, was_restarted: bool) -> Receipt | None:
+    """``was_restarted`` says whether the store has the `restart_marker_of` this row."""
+    if row is None or was_restarted:
+        return None
+    return Receipt.UNREAD if row.startswith(UNREAD) else Receipt.RECEIVED
+
+
+def restart_marker_of(workflow_id: str, row: bytes | None) -> bytes | None:
+    """Return the key that exists if the run which received a message has been retried from the start."""
+    return keys.restart_marker(workflow_id, run=row[1:]) if row is not None and row.startswith(RECEIVED) else None
 
 
 def withdraw_submits(engine: NodeState, execution: Execution) -> None:

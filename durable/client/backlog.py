@@ -1,0 +1,51 @@
+"""What has been recorded for an execution, and has not taken effect yet."""
+
+from __future__ import annotations
+
+import enum
+from itertools import groupby
+
+import msgspec
+
+from durable.journal.entries import Mail
+from durable.journal.values.summaries import summarized
+
+MESSAGES_MAX = 20
+"""A backlog has at most this many messages, the oldest ones."""
+VALUE_CHARACTERS_MAX = 200
+_REQUEST_NAMES = {"terminate": "a termination", "purge_one": "a deletion", "submit": "a run that was started by hand"}
+
+
+class Receipt(enum.Enum):
+    """What has become of the message with some key. A message that was set aside leaves no receipt."""
+
+    UNREAD = "unread"
+    RECEIVED = "received"
+
+
+class Unread(msgspec.Struct, frozen=True, array_like=True):
+    """A message that no step has received."""
+
+    channel: str
+    value: str
+    """As JSON, which is cut if it is long."""
+
+    @classmethod
+    def of(cls, mail: Mail) -> Unread:
+        value = summarized(mail.value_json.decode(errors="replace"))
+        return cls(mail.channel, value if len(value) <= VALUE_CHARACTERS_MAX else f"{value[:VALUE_CHARACTERS_MAX]}…")
+
+
+class Backlog(msgspec.Struct, frozen=True, array_like=True):
+    messages: list[Unread] = []
+    requests: list[str] = []
+    """The tags of the other requests that wait for a worker of a database, such as "cancel", oldest first. For a schedule, "submit"
+    is a run that was started by hand."""
+
+    def requests_in_words(self) -> list[str]:
+        return [_REQUEST_NAMES.get(tag, f"a {tag}") for tag, _ in groupby(self.requests)]
+
+    def is_paused(self, is_paused_now: bool) -> bool:
+        """Whether the execution is paused once these requests have been carried out."""
+        last_switch = next((tag for tag in reversed(self.requests) if tag in ("pause", "resume")), None)
+        return is_paused_now if last_switch is None else last_switch == "pause"
