@@ -14,8 +14,14 @@ module            what it knows
 `access_control`  who may come in
 `data_source`     how the store is asked
 `routes`          what each address reads or does
+`actions`         what the buttons of one execution do, and why only once
+`answers`         the forms that send a message
+`bulk_retries`    how many failures are counted, and then retried
+`notices`         what came of a button
 `markup`          how text becomes HTML, and the frame around every page
 `formatting`      how times, errors, values and waits are put into words
+`filters`         which executions a list shows
+`chart`           the failures by hour and by error
 `lists`           the lists of executions, schedules and versions
 `queues`          the tabs of limits and workers
 `detail`          one execution, with its buttons
@@ -67,8 +73,12 @@ def app(
     - All text is escaped, the browser is told to run no inline script, and a page from another origin cannot trigger the UI's
       actions (cross-site request forgery). Apart from updating itself, the web UI works without JavaScript.
     - A list of executions reads only the newest rows of the store's index. A search reads further back, in a series of short
-      requests. A count that is still being computed is shown as dots. The chart covers the latest 300 failures.
-    - The page of one execution reads its whole journal, and shows a hundred steps at a time.
+      requests. A count that is still being computed is shown as dots. The chart reads up to 1,500 failures, and shades the
+      hours that it has not fully counted.
+    - The page of one execution reads its whole journal, and shows a hundred steps at a time. For a finished execution of up to
+      1,000 steps, the process that owns it replays the journal, to tell which retries and forks it would refuse.
+    - Two forms that reach different server processes at the same moment may both be reported as done. A retry, a fork or an answer
+      still happens once, but *Run now* can then start two runs.
     - A journal does not record that the workflow stopped waiting for a step. The web UI can infer this for ``receive(timeout=…)``
       and ``ctx.first``. Any other step that the workflow has stopped waiting for may be shown as in progress until the execution
       ends.

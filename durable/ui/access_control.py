@@ -11,6 +11,7 @@ import hmac
 import inspect
 import re
 from collections.abc import Awaitable, Callable
+from urllib.parse import quote, unquote
 
 from starlette.concurrency import run_in_threadpool
 from starlette.datastructures import MutableHeaders
@@ -27,6 +28,8 @@ HEADERS = {
     "Referrer-Policy": "same-origin",  # with no-referrer, our own forms would send `Origin: null`
 }
 _DEFAULT_PORTS = {"http": "80", "https": "443"}
+_TOKEN_IN_QUERY = re.compile(r"(?:^|[?&])token=([^&]*)")
+"""People add "?token=" even to an address that has a query, and do not escape a token's "+"."""
 
 
 class Guard:
@@ -72,13 +75,20 @@ class Guard:
         host = request.headers.get("host", "")
         home = root_of(request) + "/"
         cookie = f"durable-{hashlib.sha256(host.encode()).hexdigest()[:8]}"  # pages on other ports share the cookie jar
-        if _matches(given := request.query_params.get("token", ""), self._token):
-            welcome = RedirectResponse(home, 303)
+        query = request.scope["query_string"].decode("latin-1")
+        given = next((each for each in map(unquote, _TOKEN_IN_QUERY.findall(query)) if _matches(each, self._token)), None)
+        if given is not None:
+            page = quote(request.scope["path"].removeprefix(root_of(request)).lstrip("/"))  # "//" would name another host
+            rest = _TOKEN_IN_QUERY.sub("", query).lstrip("&")
+            welcome = RedirectResponse(f"{home}{page}{'?' * bool(rest)}{rest}", 303)
             welcome.set_cookie(cookie, given, path=home, httponly=True, secure=request.scope.get("scheme") == "https")
             return welcome
         if _matches(request.cookies.get(cookie, ""), self._token) or _matches(_bearer(request), self._token):
             return None
-        advice = "Add ?token=... to this address. `durable ui` prints the token when it starts; a mounted UI gets it as token=."
+        advice = (
+            f"Add {'&' if query else '?'}token=... to this address, before any #. `durable ui` prints the token when it starts; a "
+            "mounted UI gets it as token=."
+        )
         return PlainTextResponse(advice, 401, {"WWW-Authenticate": "Bearer"})
 
 

@@ -1,0 +1,151 @@
+"""What the buttons of one execution do.
+
+A form says what its page showed: ``seen`` is the execution's `stamp_of`, and ``shown`` is when the page was loaded. A form that is
+out of date does nothing. If it might have been meant all the same, its answer has a form that confirms it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Annotated
+
+import msgspec
+from starlette.responses import HTMLResponse, RedirectResponse, Response
+
+from durable.client import outcomes, scheduling
+from durable.client.base import Client
+from durable.client.bulk import Matches
+from durable.client.outcomes import Outcome
+from durable.errors import MailRefused, ValueTooLarge, WorkflowAlreadyExists, WorkflowError, WorkflowNotFound
+from durable.journal.entries import WorkflowMetadata
+from durable.ui import answers, notices
+from durable.ui.formatting import digest, moment, sentence, stamp_of, when
+from durable.ui.markup import Visit, el, hidden, join
+from durable.workflows.registry import SCHEDULE_ID, SCHEDULE_WORKFLOW
+
+Form = Mapping[str, str]
+Milliseconds = Annotated[int, msgspec.Meta(ge=0, le=10**14)]
+
+
+class Target(msgspec.Struct, frozen=True):
+    """The query of an address that is about one execution."""
+
+    id: str
+    verb: str = ""
+    at: int = 0
+    """The step at which a fork begins."""
+    first: Annotated[int, msgspec.Meta(ge=0)] | None = None
+    """The first step to show."""
+
+
+async def act(form: Form, visit: Visit, target: Target, client: Client) -> Response:
+    handle = client.handle(target.id)
+    one = await handle.metadata()
+    seen = form.get("seen")
+    if seen not in (None, stamp_of(one)):
+        status = one.status.value.lower()
+        refusal = f"{target.id!r} has changed since the page was shown, and is {status} now. Nothing was done."
+        raise WorkflowError(f"{refusal} Your message was {form['value']}" if "value" in form else refusal)
+    match target.verb:
+        case "pause":
+            outcome = await outcomes.pause(handle)
+        case "resume":
+            outcome = await outcomes.resume(handle)
+        case "cancel":
+            outcome = await outcomes.cancel(handle)
+        case "terminate":
+            outcome = await outcomes.terminate(handle, form.get("reason", ""))
+        case "retry" | "restart":
+            # The same form has the same request id, even if two processes serve it at once.
+            await handle.retry(from_start=target.verb == "restart", request_id=seen and digest(seen, target.verb))
+            outcome = begun(client)
+        case "send" if "channel" in form:
+            return await _send(form, visit, one, client)
+        case "fork":
+            return await _fork(form, visit, one, target.at, client)
+        case "trigger" if one.workflow == SCHEDULE_WORKFLOW:
+            return await _trigger(form, visit, one, client)
+        case "forget":
+            await handle.forget()
+            return RedirectResponse(visit.url(tab="all", done="forget"), 303)
+        case _:
+            raise ValueError("The web UI has no such form. Nothing was done.")
+    return _show(visit, target.id, target.verb, outcome)
+
+
+def begun(client: Client) -> Outcome:
+    """Return the outcome of an accepted request that makes an execution run."""
+    return Outcome.RECORDED if client._is_unattended else Outcome.DONE
+
+
+def _show(visit: Visit, workflow_id: str, verb: str, outcome: Outcome) -> Response:
+    return RedirectResponse(visit.url("execution", id=workflow_id, done=notices.key_of(verb, outcome)), 303)
+
+
+def _ask_again(visit: Visit, one: WorkflowMetadata, title: str, reason: str, form: str, code: int = 409) -> Response:
+    back = visit.url("execution", id=one.workflow_id)
+    return HTMLResponse(visit.problem(title, el("p", reason), el("div.actions", form), back=back), code)
+
+
+async def _send(form: Form, visit: Visit, one: WorkflowMetadata, client: Client) -> Response:
+    def again(question: str, button: str) -> str:
+        fields = answers.fields(form["channel"], question, form.get("value", ""), button)
+        return visit.form("send", one.workflow_id, hidden(seen=stamp_of(one)), fields)
+
+    try:
+        outcome = await answers.send(client.handle(one.workflow_id), one, form)
+    except answers.Overtaken as refusal:
+        return _ask_again(visit, one, "The message was not sent", str(refusal), again("", "Send it as a further message"))
+    except (ValueError, MailRefused, ValueTooLarge) as refusal:
+        retyped = again(form.get("question", ""), "Send")
+        return _ask_again(visit, one, "The message was not accepted", sentence(refusal), retyped, 400)
+    return _show(visit, one.workflow_id, "send", outcome)
+
+
+async def _fork(form: Form, visit: Visit, one: WorkflowMetadata, at: int, client: Client) -> Response:
+    """The first fork of an execution's end has an id that follows from that end. Each further fork's follows from the one before,
+    which the form names as ``after``."""
+    fork_id = f"{one.workflow_id}.fork-{digest(form.get('after') or stamp_of(one))[:8]}"
+    with suppress(WorkflowAlreadyExists):  # it has been deleted since, or is being made by another process
+        if not await _exists(client, fork_id):
+            await client.handle(one.workflow_id).fork(at, fork_id)
+            return _show(visit, fork_id, "fork", begun(client))
+    reason = join("It has been forked already, as ", visit.link(fork_id), ". Another fork would run its steps once more.")
+    again = visit.form("fork", one.workflow_id, hidden(seen=stamp_of(one), after=fork_id), el("button.danger", "Fork again"), at=at)
+    return _ask_again(visit, one, "Nothing was forked", reason, again)
+
+
+async def _exists(client: Client, workflow_id: str) -> bool:
+    with suppress(WorkflowNotFound):
+        await client.handle(workflow_id).metadata()
+        return True
+    return False
+
+
+async def _trigger(form: Form, visit: Visit, one: WorkflowMetadata, client: Client) -> Response:
+    """Start a run, unless one was started by hand since the page was shown. The form's ``after`` counts those that she knows of."""
+    name = one.workflow_id.removeprefix(SCHEDULE_ID)
+    if "shown" in form:
+        waiting_count = (await outcomes.backlog(client.handle(one.workflow_id))).requests.count("submit")
+        runs = await _runs_by_hand(client, name, msgspec.convert(form["shown"], Milliseconds, strict=False))
+        count = waiting_count + len(runs)
+        if count and form.get("after") != str(count):
+            reason = join("A run that was started by hand waits for a worker.")
+            if runs:
+                reason = join(visit.link(runs[0].workflow_id), " was started by hand ", when(runs[0].created_at, visit.now_ms), ".")
+            button = el("button.danger", "Run once more")
+            again = visit.form("trigger", one.workflow_id, hidden(after=str(count)), button, shown=form["shown"])
+            return _ask_again(visit, one, "Nothing was started", reason, again)
+    return _show(visit, (await client.trigger(name)).workflow_id, "trigger", begun(client))
+
+
+async def _runs_by_hand(client: Client, name: str, since_ms: int) -> list[WorkflowMetadata]:
+    def is_by_hand(run: WorkflowMetadata) -> bool:
+        return run.parent is None and scheduling.is_run_of(name, run.workflow_id)
+
+    plan = await scheduling.plan_of(client._desk, name)
+    runs = Matches()
+    if plan is not None:
+        await runs.search(client, None, is_by_hand, workflow=plan.workflow, text=f"{name}/", since=moment(since_ms))
+    return list(runs.by_id.values())
