@@ -13,7 +13,7 @@ from durable.journal.values.summaries import summarized
 MESSAGES_MAX = 20
 """A backlog has at most this many messages, the oldest ones."""
 VALUE_CHARACTERS_MAX = 200
-_REQUEST_NAMES = {"terminate": "a termination", "purge_one": "a deletion", "submit": "a run that was started by hand"}
+_REQUEST_NAMES = {"terminate": "a termination", "purge_one": "a deletion"}
 
 
 class Receipt(enum.Enum):
@@ -39,8 +39,7 @@ class Unread(msgspec.Struct, frozen=True, array_like=True):
 class Backlog(msgspec.Struct, frozen=True, array_like=True):
     messages: list[Unread] = []
     requests: list[str] = []
-    """The tags of the other requests that wait for a worker of a database, such as "cancel", oldest first. For a schedule, "submit"
-    is a run that was started by hand."""
+    """The tags of the other requests that wait for a worker of a database, such as "cancel", oldest first."""
 
     def requests_in_words(self) -> list[str]:
         return [_REQUEST_NAMES.get(tag, f"a {tag}") for tag, _ in groupby(self.requests)]

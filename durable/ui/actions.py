@@ -127,15 +127,11 @@ async def _trigger(form: Form, visit: Visit, one: WorkflowMetadata, client: Clie
     """Start a run, unless one was started by hand since the page was shown. The form's ``after`` counts those that she knows of."""
     name = one.workflow_id.removeprefix(SCHEDULE_ID)
     if "shown" in form:
-        waiting_count = (await outcomes.backlog(client.handle(one.workflow_id))).requests.count("submit")
         runs = await _runs_by_hand(client, name, msgspec.convert(form["shown"], Milliseconds, strict=False))
-        count = waiting_count + len(runs)
-        if count and form.get("after") != str(count):
-            reason = join("A run that was started by hand waits for a worker.")
-            if runs:
-                reason = join(visit.link(runs[0].workflow_id), " was started by hand ", when(runs[0].created_at, visit.now_ms), ".")
+        if runs and form.get("after") != str(len(runs)):
+            reason = join(visit.link(runs[0].workflow_id), " was started by hand ", when(runs[0].created_at, visit.now_ms), ".")
             button = el("button.danger", "Run once more")
-            again = visit.form("trigger", one.workflow_id, hidden(after=str(count)), button, shown=form["shown"])
+            again = visit.form("trigger", one.workflow_id, hidden(after=str(len(runs))), button, shown=form["shown"])
             return _ask_again(visit, one, "Nothing was started", reason, again)
     return _show(visit, (await client.trigger(name)).workflow_id, "trigger", begun(client))
 

@@ -167,7 +167,7 @@ def test_the_environment_names_the_cluster_for_every_command_unless_a_store_is_n
         code, out = await told("replay", "squares_too_app:squares", "order-7", "order-7.jsonl", "--json")
         assert code == 0
         assert [one["result"] for one in json.loads(out)] == ["ok", "ok"]
-        assert await told("cancel", "order-7") == (0, "")
+        assert await told("forget", "order-7") == (0, "")
         code, out = await told("list", "--store", str(tmp_path / "nothing"))
         assert code == 1, "the store that is named is looked for, and not the cluster"
         assert out == "", "the store that is named is looked for, and not the cluster"

@@ -68,3 +68,23 @@ def test_the_token_for_metrics_must_be_a_secret_of_its_own() -> None:
     for given, problem in (TOKEN, "must differ"), ("", "16 or more"):
         with pytest.raises(ValueError, match=problem):
             durable.ui.app(durable.open("memory:"), token=TOKEN, metrics_token=given)
+
+
+@pytest.mark.parametrize("address", ["/ops/", "/ops/schedules", "/ops/execution?id=a%3Ftoken%3Db", "/ops/?tab=all&text=x"])
+@pytest.mark.parametrize("separator", ["as advised", "?"])
+@asynchronous
+async def test_advice_on_the_token_leads_to_the_page_that_she_asked_for(address: str, separator: str) -> None:
+    token = "a+token/in+base64=="
+    async with durable.open("memory:") as orders:
+        page = browser(Starlette(routes=[Mount("/ops", durable.ui.app(orders, token=token))]))
+        advice = (await page.get(address)).text
+        separator = advice.removeprefix("Add ")[0] if separator == "as advised" else separator
+        assert (await page.get(f"{address}{separator}token={token}")).headers["location"] == address
+        assert (await page.get(address)).status_code != 401
+
+
+@asynchronous
+async def test_token_leads_to_no_other_host() -> None:
+    async with durable.open("memory:") as orders:
+        answer = await browser(durable.ui.app(orders, token=TOKEN)).get(f"http://shop//other.example/?token={TOKEN}")
+        assert answer.headers["location"] == "/other.example/"

@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager, suppress
 import httpx
 import pytest
 from support.memory_nodes import asynchronous
+from support.ui_tabs import Tab
 
 import durable
 import durable.ui
@@ -153,7 +154,8 @@ async def test_retry_all_offers_a_button_for_the_detached_children_that_it_refus
     story(night)
     async with page_of(tmp_path) as page:
         assert (await page.get("/execution?id=order-7")).text.count("on its own") == 3
-        refusal = await page.post("/retry", data={"all": "yes"})
-        assert "0 retried, 3 refused" in refusal.text
-        assert 'name="all" value="detached"' in refusal.text
-        assert (await page.post("/retry", data={"all": "detached"})).headers["location"].endswith("done=3")
+    async with durable.open(tmp_path, durable.NodeConfig(drain=0)) as runtime:
+        tab = await Tab(runtime).open("/retry")
+        assert (await tab.press("Retry 3")).said.startswith("0 retried, 3 refused")
+        await tab.press("Retry detached children")
+        assert (await tab.press("Retry 3")).said == "Retried 3 executions."
