@@ -119,7 +119,9 @@ def _send(options: argparse.Namespace) -> int:
         except OutcomeUnknown as error:
             raise OutcomeUnknown(f"{error} To repeat it, add --key={shlex.quote(error.request_id or '')}") from error
         if outcome is Outcome.NEEDLESS:
-            complain("a message with this key was sent before, so this one counts only if that one is set aside")
+            complain("a message with this key was sent before. This one counts only if that one is still unread, and does not fit.")
+        elif outcome is Outcome.UNTRACED:
+            complain("recorded. `durable show` tells whether a step has set it aside.")
         elif outcome is Outcome.RECORDED and not client._is_unattended:
             complain(f"recorded, but no step has received it yet. If one should have, check the channel, {options.channel!r}.")
         return outcome

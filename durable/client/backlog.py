@@ -46,5 +46,12 @@ class Backlog(msgspec.Struct, frozen=True, array_like=True):
 
     def is_paused(self, is_paused_now: bool) -> bool:
         """Whether the execution is paused once these requests have been carried out."""
-        last_switch = next((tag for tag in reversed(self.requests) if tag in ("pause", "resume")), None)
-        return is_paused_now if last_switch is None else last_switch == "pause"
+        return self._after(is_paused_now, on="pause", off="resume")
+
+    def is_finished(self, is_finished_now: bool) -> bool:
+        """Whether it has finished by then, if a retry among them is accepted."""
+        return self._after(is_finished_now, on="terminate", off="retry")
+
+    def _after(self, state_now: bool, on: str, off: str) -> bool:
+        last_switch = next((tag for tag in reversed(self.requests) if tag in (on, off)), None)
+        return state_now if last_switch is None else last_switch == on

@@ -32,33 +32,36 @@ class Outcome(enum.Enum):
     DONE = "done"
     RECORDED = "recorded"
     """The request is durable, and waits for a worker, for the workflow's code, or for a step that receives it."""
+    UNTRACED = "untraced"
+    """A message is durable, and its owner has not said what became of it."""
     NEEDLESS = "needless"
     """Nothing was changed, because it had been done before."""
 
 
 async def cancel(handle: WorkflowHandle[Any]) -> Outcome:
-    before = await _metadata(handle)
-    if _has_stopped(before):
+    if await _has_stopped(handle):
         return Outcome.NEEDLESS
     await handle.cancel()
-    with suppress(ClusterError, JournalCorrupted):  # the cancel is recorded, so this must not look like a failure
-        if (after := await _metadata_after(handle)) is None:
-            return Outcome.DONE
-        if after.status in _ENDED_BY_ITSELF and not any(step.entry_type is EntryType.CANCEL for step in await handle.journal()):
-            raise _too_late(after)
-        if after.has_waiting_cancel:
-            return Outcome.RECORDED
-    return Outcome.RECORDED if handle._client._is_unattended else Outcome.DONE
+    after = await _metadata_after(handle)
+    if after is None:
+        return Outcome.DONE
+    if after.status in _ENDED_BY_ITSELF and not await _is_queued(handle, "cancel"):
+        with suppress(ClusterError, JournalCorrupted):  # the cancel is recorded, so this must not look like a failure
+            if not any(step.entry_type is EntryType.CANCEL for step in await handle.journal()):
+                raise _too_late(after)
+    return Outcome.RECORDED if after.has_waiting_cancel or handle._client._is_unattended else Outcome.DONE
 
 
 async def terminate(handle: WorkflowHandle[Any], reason: str) -> Outcome:
-    if _has_stopped(await _metadata(handle)):
+    if await _has_stopped(handle):
         return Outcome.NEEDLESS
     await handle.terminate(reason)
+    if await _is_queued(handle, "terminate"):
+        return Outcome.RECORDED
     after = await _metadata_after(handle)
     if after is not None and after.status in _ENDED_BY_ITSELF:
         raise _too_late(after)
-    return Outcome.RECORDED if after is not None and not after.status.finished else Outcome.DONE
+    return Outcome.DONE
 
 
 async def pause(handle: WorkflowHandle[Any]) -> Outcome:
@@ -90,7 +93,7 @@ async def send(handle: WorkflowHandle[Any], channel: str, value: Any, key: str |
     try:
         later_receipt = await _settled_receipt(handle, channel, key, is_repeat=earlier_receipt is not None)
     except DurableError:  # the message is recorded, so this must not look like a failure
-        return Outcome.RECORDED
+        return Outcome.UNTRACED
     if later_receipt is None:
         raise MailRefused(f"the message was set aside, and no step has received it: {await _why_set_aside(handle, channel, value)}")
     if earlier_receipt is not None:
@@ -153,11 +156,19 @@ async def _metadata_after(handle: WorkflowHandle[Any]) -> WorkflowMetadata | Non
     return None
 
 
-def _has_stopped(execution: WorkflowMetadata | None) -> bool:
+async def _is_queued(handle: WorkflowHandle[Any], tag: str) -> bool:
+    with suppress(DurableError):  # the request is recorded by now
+        return handle._client._is_unattended and tag in (await backlog(handle)).requests
+    return True
+
+
+async def _has_stopped(handle: WorkflowHandle[Any]) -> bool:
     """Whether it has been cancelled or terminated. Raises `WorkflowError` if it has ended by itself."""
-    if execution is not None and execution.status in _ENDED_BY_ITSELF:
+    if "retry" in (await backlog(handle)).requests or (execution := await _metadata(handle)) is None:
+        return False
+    if execution.status in _ENDED_BY_ITSELF:
         raise _too_late(execution)
-    return execution is not None and execution.status is Status.CANCELLED
+    return execution.status is Status.CANCELLED
 
 
 def _too_late(execution: WorkflowMetadata) -> WorkflowError:

@@ -76,8 +76,9 @@ class OperatorDesk:
     async def _record(self, request: _Steering) -> None:
         """Refuse now what the next worker would refuse."""
         workflow_id = request.workflow_id
+        backlog = await self._desk.backlog(workflow_id)
         execution = await self._desk.metadata(workflow_id)
-        if execution.status.finished or "terminate" in (await self._desk.backlog(workflow_id)).requests:
+        if backlog.is_finished(execution.status.finished):
             ending = f"{workflow_id!r} {'has finished' if execution.status.finished else 'is to be terminated'}"
             if isinstance(request, SendMessage) and await self._desk.receipt(workflow_id, request.key or "") is None:
                 raise MailRefused(f"{ending}: the message to its channel {request.channel!r} was not accepted")

@@ -14,7 +14,8 @@ module            what it knows
 `access_control`  who may come in
 `data_source`     how the store is asked
 `routes`          what each address reads or does
-`actions`         what the buttons of one execution do, and why only once
+`forms`           how a form says what its page showed
+`actions`         what the buttons of one execution do
 `answers`         the forms that send a message
 `bulk_retries`    how many failures are counted, and then retried
 `notices`         what came of a button
@@ -75,8 +76,8 @@ def app(
     - A list of executions reads only the newest rows of the store's index. A search reads further back, in a series of short
       requests. A count that is still being computed is shown as dots. The chart reads up to 1,500 failures, and shades the
       hours that it has not fully counted.
-    - The page of one execution reads its whole journal, and shows a hundred steps at a time. For a finished execution of up to
-      1,000 steps, the process that owns it replays the journal, to tell which retries and forks it would refuse.
+    - The page of one execution reads its whole journal, and shows a hundred steps at a time. If it has finished, and its
+      journal has at most 200 KB, its owner replays that journal, to tell which retries and forks it would refuse.
     - Two forms that reach different server processes at the same moment may both be reported as done. A retry, a fork or an answer
       still happens once, but *Run now* can then start two runs.
     - A journal does not record that the workflow stopped waiting for a step. The web UI can infer this for ``receive(timeout=…)``

@@ -89,6 +89,8 @@ class Guard:
             f"Add {'&' if query else '?'}token=... to this address, before any #. `durable ui` prints the token when it starts; a "
             "mounted UI gets it as token=."
         )
+        if _TOKEN_IN_QUERY.search(query):
+            advice = "That token is wrong. `durable ui` prints a new one whenever it starts; a mounted UI gets it as token=."
         return PlainTextResponse(advice, 401, {"WWW-Authenticate": "Bearer"})
 
 

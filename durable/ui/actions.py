@@ -1,12 +1,7 @@
-"""What the buttons of one execution do.
-
-A form says what its page showed: ``seen`` is the execution's `stamp_of`, and ``shown`` is when the page was loaded. A form that is
-out of date does nothing. If it might have been meant all the same, its answer has a form that confirms it.
-"""
+"""What the buttons of one execution do. Each acts once, on the state that its page has shown: see `forms`."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from contextlib import suppress
 from typing import Annotated
 
@@ -17,15 +12,16 @@ from durable.client import outcomes, scheduling
 from durable.client.base import Client
 from durable.client.bulk import Matches
 from durable.client.outcomes import Outcome
-from durable.errors import MailRefused, ValueTooLarge, WorkflowAlreadyExists, WorkflowError, WorkflowNotFound
+from durable.errors import MailRefused, ValueTooLarge, WorkflowAlreadyExists, WorkflowError
 from durable.journal.entries import WorkflowMetadata
 from durable.ui import answers, notices
-from durable.ui.formatting import digest, moment, sentence, stamp_of, when
+from durable.ui.formatting import moment, sentence, when
+from durable.ui.forms import Form, digest, existing_fork, fork_id, shown_ms, stamp_of
 from durable.ui.markup import Visit, el, hidden, join
 from durable.workflows.registry import SCHEDULE_ID, SCHEDULE_WORKFLOW
 
-Form = Mapping[str, str]
-Milliseconds = Annotated[int, msgspec.Meta(ge=0, le=10**14)]
+RECENT_MS = 30_000
+"""A run that was started by hand this long before a page was loaded also has to be confirmed, as after Back."""
 
 
 class Target(msgspec.Struct, frozen=True):
@@ -45,8 +41,10 @@ async def act(form: Form, visit: Visit, target: Target, client: Client) -> Respo
     seen = form.get("seen")
     if seen not in (None, stamp_of(one)):
         status = one.status.value.lower()
-        refusal = f"{target.id!r} has changed since the page was shown, and is {status} now. Nothing was done."
-        raise WorkflowError(f"{refusal} Your message was {form['value']}" if "value" in form else refusal)
+        raise WorkflowError(f"{target.id!r} has changed since the page was loaded, and is {status} now. Nothing was done.")
+    if seen and target.verb in ("retry", "restart") and "after" not in form and (forked_id := await existing_fork(client, one)):
+        again = visit.form(target.verb, target.id, hidden(seen=seen, after=forked_id), el("button.danger", "Retry all the same"))
+        return _ask_again(visit, one, "Nothing was retried", _was_forked(visit, forked_id, "A retry"), again)
     match target.verb:
         case "pause":
             outcome = await outcomes.pause(handle)
@@ -89,45 +87,39 @@ def _ask_again(visit: Visit, one: WorkflowMetadata, title: str, reason: str, for
 
 
 async def _send(form: Form, visit: Visit, one: WorkflowMetadata, client: Client) -> Response:
-    def again(question: str, button: str) -> str:
+    def again(question: str, button: str, after: str) -> str:
         fields = answers.fields(form["channel"], question, form.get("value", ""), button)
-        return visit.form("send", one.workflow_id, hidden(seen=stamp_of(one)), fields)
+        return visit.form("send", one.workflow_id, hidden(seen=stamp_of(one), after=after), fields)
 
     try:
         outcome = await answers.send(client.handle(one.workflow_id), one, form)
     except answers.Overtaken as refusal:
-        return _ask_again(visit, one, "The message was not sent", str(refusal), again("", "Send it as a further message"))
+        return _ask_again(visit, one, "The message was not sent", str(refusal), again("", "Send it as a further message", "rival"))
     except (ValueError, MailRefused, ValueTooLarge) as refusal:
-        retyped = again(form.get("question", ""), "Send")
+        retyped = again(form.get("question", ""), "Send", form.get("after", ""))
         return _ask_again(visit, one, "The message was not accepted", sentence(refusal), retyped, 400)
     return _show(visit, one.workflow_id, "send", outcome)
 
 
 async def _fork(form: Form, visit: Visit, one: WorkflowMetadata, at: int, client: Client) -> Response:
-    """The first fork of an execution's end has an id that follows from that end. Each further fork's follows from the one before,
-    which the form names as ``after``."""
-    fork_id = f"{one.workflow_id}.fork-{digest(form.get('after') or stamp_of(one))[:8]}"
+    new_id = fork_id(one, form.get("after"))
     with suppress(WorkflowAlreadyExists):  # it has been deleted since, or is being made by another process
-        if not await _exists(client, fork_id):
-            await client.handle(one.workflow_id).fork(at, fork_id)
-            return _show(visit, fork_id, "fork", begun(client))
-    reason = join("It has been forked already, as ", visit.link(fork_id), ". Another fork would run its steps once more.")
-    again = visit.form("fork", one.workflow_id, hidden(seen=stamp_of(one), after=fork_id), el("button.danger", "Fork again"), at=at)
-    return _ask_again(visit, one, "Nothing was forked", reason, again)
+        if not await existing_fork(client, one, form.get("after")):
+            await client.handle(one.workflow_id).fork(at, new_id)
+            return _show(visit, new_id, "fork", begun(client))
+    again = visit.form("fork", one.workflow_id, hidden(seen=stamp_of(one), after=new_id), el("button.danger", "Fork again"), at=at)
+    return _ask_again(visit, one, "Nothing was forked", _was_forked(visit, new_id, "Another fork"), again)
 
 
-async def _exists(client: Client, workflow_id: str) -> bool:
-    with suppress(WorkflowNotFound):
-        await client.handle(workflow_id).metadata()
-        return True
-    return False
+def _was_forked(visit: Visit, forked_id: str, repair: str) -> str:
+    return join("It has been forked already, as ", visit.link(forked_id), f". {repair} would take its steps once more.")
 
 
 async def _trigger(form: Form, visit: Visit, one: WorkflowMetadata, client: Client) -> Response:
     """Start a run, unless one was started by hand since the page was shown. The form's ``after`` counts those that she knows of."""
     name = one.workflow_id.removeprefix(SCHEDULE_ID)
     if "shown" in form:
-        runs = await _runs_by_hand(client, name, msgspec.convert(form["shown"], Milliseconds, strict=False))
+        runs = await _runs_by_hand(client, name, shown_ms(form) - RECENT_MS)
         if runs and form.get("after") != str(len(runs)):
             reason = join(visit.link(runs[0].workflow_id), " was started by hand ", when(runs[0].created_at, visit.now_ms), ".")
             button = el("button.danger", "Run once more")

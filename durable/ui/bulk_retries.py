@@ -8,6 +8,7 @@ asks again.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from itertools import islice
 
 import msgspec
@@ -16,15 +17,16 @@ from starlette.responses import HTMLResponse, RedirectResponse, Response
 
 from durable._wording import counted
 from durable.client.base import Client
-from durable.client.bulk import Matches
+from durable.client.bulk import Matches, in_batches
 from durable.client.bulk_retry import BulkRetry, OutlivedParent
 from durable.client.listing import Retried
 from durable.errors import DurableError, OutcomeUnknown, WorkflowError
 from durable.journal.entries import FAILURES, Status
 from durable.ui import notices
-from durable.ui.actions import Form, Milliseconds, begun
+from durable.ui.actions import begun
 from durable.ui.filters import Filter
-from durable.ui.formatting import digest, moment, sentence, stamp_of
+from durable.ui.formatting import moment, sentence
+from durable.ui.forms import Form, Milliseconds, digest, existing_fork, stamp_of
 from durable.ui.markup import Visit, el, hidden
 
 NAMED_MAX = 10
@@ -65,6 +67,8 @@ async def retry(form: Form, visit: Visit, asked: Filter, client: Client) -> Resp
             one = await client.handle(workflow_id).metadata()
             if one.status not in FAILURES or seen not in ("on", stamp_of(one)):  # "on" is the value of a plain checkbox
                 raise WorkflowError(f"it has changed since the list was shown, and is {one.status.value.lower()} now.")
+            if forked_id := await existing_fork(client, one):
+                raise WorkflowError(f"it has been forked as {forked_id!r}. To take its steps once more, retry it on its own page.")
             matches.add(one)
         except WorkflowError as refusal:
             refusals[workflow_id] = refusal
@@ -78,25 +82,35 @@ async def _retry_all(confirmed: _Confirmed, visit: Visit, asked: Filter, client:
         arguments |= {"since": moment(confirmed.since), "until": moment(confirmed.until)}
     matches = Matches()
     await matches.search(client, keeps=asked.keeps, **arguments)
-    diverged_ids = [each for each, one in matches.by_id.items() if one.status is Status.DIVERGED]
-    for workflow_id in diverged_ids:
-        del matches.by_id[workflow_id]
+    left_out = await _leave_out_unfit(client, matches)
     if confirmed.seen and not matches.by_id and not matches.missing:
         return RedirectResponse(visit.url(**asked.query(done="none-left")), 303)
     if confirmed.seen != _digest_of(matches):
         title = f"Retry {counted(len(matches.by_id), 'execution')}?" if matches.by_id else "There is nothing to retry"
-        parts = _confirmation(confirmed, visit, asked, matches, len(diverged_ids))
+        parts = _confirmation(confirmed, visit, asked, matches, left_out)
         return HTMLResponse(visit.problem(title, *parts, back=visit.url(**asked.query())), 409 if confirmed.seen else 200)
     is_detached = confirmed.all == "detached"
     retried = await BulkRetry(client, matches, from_start=False, detached=is_detached, request_id=confirmed.seen).run()
     return _answer(visit, asked, client, matches, retried, {})
 
 
+async def _leave_out_unfit(client: Client, matches: Matches) -> list[str]:
+    """Take out the failures that need no retry, and return them in words."""
+    failures = list(matches.by_id.values())
+    forks = await in_batches(partial(existing_fork, client), failures)
+    diverged_ids = [one.workflow_id for one in failures if one.status is Status.DIVERGED]
+    forked_ids = [one.workflow_id for one, fork in zip(failures, forks, strict=True) if fork]
+    for workflow_id in {*diverged_ids, *forked_ids}:
+        del matches.by_id[workflow_id]
+    groups = (diverged_ids, "diverged execution", "only other code can mend"), (forked_ids, "execution", "somebody has forked")
+    return [f"{counted(len(ids), noun)} that {reason}" for ids, noun, reason in groups if ids]
+
+
 def _digest_of(matches: Matches) -> str:
     return digest(*sorted((workflow_id, stamp_of(one)) for workflow_id, one in matches.by_id.items()))
 
 
-def _confirmation(confirmed: _Confirmed, visit: Visit, asked: Filter, matches: Matches, diverged_count: int) -> Iterator[str]:
+def _confirmation(confirmed: _Confirmed, visit: Visit, asked: Filter, matches: Matches, left_out: list[str]) -> Iterator[str]:
     count = len(matches.by_id)
     if confirmed.seen:
         yield el("p.warning", "Nothing was retried now, because these failures have changed since they were counted.")
@@ -105,8 +119,7 @@ def _confirmation(confirmed: _Confirmed, visit: Visit, asked: Filter, matches: M
     yield el(
         "p", "These are the failures " if count else "There are no failures ", el("b", asked.words() or "in the whole store"), "."
     )
-    if diverged_count:
-        yield el("p", f"That leaves out {counted(diverged_count, 'diverged execution')}, which only other code can mend.")
+    yield from (el("p", f"That leaves out {words}.") for words in left_out)
     if not count:
         return
     yield el("p", "Each one continues from the step that failed. A child is retried only through its parent.")

@@ -8,11 +8,14 @@ import msgspec
 from msgspec.structs import replace
 
 from durable.client.arguments import label_of
+from durable.client.base import Client
+from durable.client.listing import Latest
 from durable.client.scheduling import is_run_of
 from durable.journal.entries import Status, WorkflowMetadata
 from durable.ui.formatting import HOUR_MS, hour_name, kinds_in, moment
 
 SPANS = {"": "any time", "1": "the last hour", "24": "the last day", "168": "the last week"}
+SIFTED_MAX = 1_000
 _Hours = Annotated[int, msgspec.Meta(ge=1, le=10**7)]
 
 
@@ -71,8 +74,26 @@ class Filter(msgspec.Struct, frozen=True, omit_defaults=True):
             span = {"since": moment(self.hour * HOUR_MS), "until": moment((self.hour + 1) * HOUR_MS)}
         status = self.status if self.tab == "all" else self.tab
         labels = dict([label_of(self.label)]) if self.label else None
-        text = self.text or (self.schedule and f"{self.schedule}/") or self.error
+        text = self.text or (self.schedule and f"{self.schedule}/") or (self.error and f"{self.error}:")
         return {"status": status, "workflow": self.workflow, "text": text, "labels": labels, **span}
+
+    async def find(self, client: Client, limit: int) -> Latest:
+        """Return a page of the list. A search whose results are mostly sifted out reads on, up to `SIFTED_MAX` of them."""
+        found = await client.latest(limit, before=self.before, **self.arguments())
+        page_size = len(found)
+        found[:] = filter(self.keeps, found)
+        for _ in range(SIFTED_MAX // limit):
+            if found.more is None or page_size < limit or len(found) >= limit:
+                break
+            page = await client.latest(limit, before=found.more, **self.arguments())
+            page_size = len(page)
+            found += filter(self.keeps, page)
+            found.more = page.more
+            found.looked_until_ms = page.looked_until_ms
+            found.missing |= page.missing
+            found.doing |= page.doing
+            found.waits_for_worker |= page.waits_for_worker
+        return found
 
     def keeps(self, one: WorkflowMetadata) -> bool:
         has_error = not self.error or (one.error is not None and self.error in kinds_in(one.error))

@@ -27,13 +27,14 @@ _DONE = {
 }
 _NOT_DONE = {
     "send.recorded": "The message is recorded, but no step has received it yet.",
+    "send.untraced": "The message is recorded. The steps below show whether one has received it.",
     "cancel.recorded": "The cancel is recorded. It takes effect when a process runs this workflow's code.",
     "pause.needless": "Nothing was done: it had been paused already.",
     "resume.needless": "Nothing was done: it is not paused.",
     "cancel.needless": "Nothing was done: it had been stopped already.",
     "terminate.needless": "Nothing was done: it had been stopped already.",
     "none-ticked": "Nothing was retried, because no row was selected.",
-    "none-left": "Nothing was retried: these failures are gone. They may have been retried already.",
+    "none-left": "Nothing was retried now: the failures that were counted have been retried or deleted since.",
 }
 _WAITS = "It takes effect when a process runs these workflows."
 

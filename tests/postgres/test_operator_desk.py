@@ -99,3 +99,11 @@ async def test_run_by_hand_that_waits_for_a_worker_is_not_started_twice(schema: 
         assert (await tab.open(**request)).said.startswith("Recorded.")
         assert "Nothing was started" in (await tab.open(**request)).said
     assert schema.one("select count(*) from durable.requests") == 1
+
+
+@pytest.mark.parametrize("verb", ["cancel", "terminate"])
+def test_stop_follows_a_retry_that_waits_for_a_worker(schema: Schema, verb: str) -> None:
+    with durable.connect(schema.url, patience=1) as client, pytest.raises(durable.OutcomeUnknown):
+        client.handle("order").retry()
+    assert main([verb, "order", "--store", schema.url]) == 0
+    assert schema.one("select count(*) from durable.requests") == 2

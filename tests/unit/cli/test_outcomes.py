@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -190,3 +191,31 @@ def test_schedule_cannot_be_forked_even_by_force(orders) -> None:
     orders.schedule("eu", bill, "Europe", cron=NEVER)
     with pytest.raises(durable.WorkflowError, match="make another schedule"):
         orders.handle("schedule:eu").fork(0, force=True)
+
+
+def test_schedule_without_an_input_follows_a_workflow_that_now_takes_its_time(orders, command: Command) -> None:
+    @durable.workflow("outcomes-report")
+    async def report(ctx: durable.Context) -> None:
+        pass
+
+    orders.schedule("eu", report, cron=NEVER)
+
+    @durable.workflow("outcomes-report", version=2)
+    async def dated_report(ctx: durable.Context, at: datetime) -> int:
+        return at.year
+
+    command("schedule", "eu", "outcomes-report", "--cron", NEVER)
+    assert orders.trigger("eu").result(60) > 2000
+
+
+@pytest.mark.parametrize(("answer", "code"), [("y\n", 0), ("\n", 1)])
+def test_retry_in_a_terminal_asks_before_it_revives(orders, command: Command, monkeypatch, answer: str, code: int) -> None:
+    handle = waiting_loan(orders)
+    handle.terminate("fraud")
+    terminal = io.StringIO(answer)
+    terminal.isatty = lambda: True
+    monkeypatch.setattr("sys.stdin", terminal)
+    exit_code, said = command("retry", "loan")
+    assert exit_code == code
+    assert "was terminated (fraud)" in said
+    assert handle.status().finished == bool(code)

@@ -159,7 +159,7 @@ async def test_message_that_no_step_takes_is_amber_stays_in_sight_and_counts_onc
         tab.page.select_one(".card").decompose()
         request = tab.filled("Send", channel="aproval", value="true")
         assert not (await tab.open(**request)).is_green
-        assert "sent already" in (await tab.open(**request)).said
+        assert "Nothing was sent" in (await tab.open(**request)).said
         assert (await page_of(runtime)).text("#recorded") == "No step has received the message true in the channel aproval ."
 
 
@@ -193,6 +193,37 @@ async def test_second_fork_has_to_be_confirmed() -> None:
         assert LEDGER == ["charge"] * 2
         await twice(second, second.filled("Fork again"))
         assert LEDGER == ["charge"] * 3
+
+
+@pytest.mark.parametrize("way", ["its page", "ticked", "all"])
+@in_virtual_time
+async def test_forked_order_is_not_retried_unasked(way: str) -> None:
+    async with durable.open("memory:") as runtime:
+        await fail(runtime, "order")
+        await (await page_of(runtime)).press("Fork")
+        tab = await page_of(runtime)
+        if way == "its page":
+            await tab.press("Retry$")
+        elif way == "ticked":
+            (await tab.open("/?tab=failed")).tick_all()
+            await tab.press("Retry selected")
+        else:
+            await tab.open("/retry")
+        assert "forked" in tab.said
+        await asyncio.sleep(60)
+        assert LEDGER == ["order"]
+
+
+@in_virtual_time
+async def test_form_for_any_channel_does_not_repeat_a_colleagues_answer_unasked() -> None:
+    async with durable.open("memory:") as runtime:
+        handle = await runtime.submit(loan, workflow_id="order")
+        tab = await page_of(runtime)
+        tab.page.select_one(".card").decompose()
+        await handle.send("approval", True)
+        await asyncio.sleep(60)
+        assert "Nothing was sent" in (await tab.press("Send", channel="approval", value="true")).said
+        assert (await tab.press("Send it as a further message")).is_green
 
 
 @pytest.mark.parametrize("address", ["/schedules", "/execution?id=schedule:eu"])

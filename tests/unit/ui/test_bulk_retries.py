@@ -160,3 +160,12 @@ async def test_chart_shades_the_hours_that_it_has_not_reached(monkeypatch: pytes
         tab = await Tab(runtime).open("/?tab=failed")
         assert len(tab.page.select(".uncounted")) == chart.HOURS - chart.PAGES_MAX + 1
         assert "shaded hours" in tab.text("figcaption")
+
+
+@in_virtual_time
+async def test_list_of_one_error_reads_past_many_whose_names_contain_it() -> None:
+    async with durable.open("memory:") as runtime:
+        await fail(runtime, "bank")
+        await asyncio.sleep(60)
+        await fail(runtime, *(f"courier-{number}" for number in range(120)))
+        assert (await Tab(runtime).open("/?tab=failed&error=ConnectionError")).text("a.id") == "bank"
