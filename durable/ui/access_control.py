@@ -78,7 +78,8 @@ class Guard:
         query = request.scope["query_string"].decode("latin-1")
         given = next((each for each in map(unquote, _TOKEN_IN_QUERY.findall(query)) if _matches(each, self._token)), None)
         if given is not None:
-            page = quote(request.scope["path"].removeprefix(root_of(request)).lstrip("/"))  # "//" would name another host
+            path = request.scope["path"]  # it lacks the root if a proxy has stripped that
+            page = quote(path.removeprefix(home).lstrip("/")) if path.startswith(home) else ""  # "//" would name another host
             rest = _TOKEN_IN_QUERY.sub("", query).lstrip("&")
             welcome = RedirectResponse(f"{home}{page}{'?' * bool(rest)}{rest}", 303)
             welcome.set_cookie(cookie, given, path=home, httponly=True, secure=request.scope.get("scheme") == "https")

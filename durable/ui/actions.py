@@ -13,7 +13,7 @@ from durable.client.base import Client
 from durable.client.bulk import Matches
 from durable.client.outcomes import Outcome
 from durable.errors import MailRefused, ValueTooLarge, WorkflowAlreadyExists, WorkflowError
-from durable.journal.entries import WorkflowMetadata
+from durable.journal.entries import Status, WorkflowMetadata
 from durable.ui import answers, notices
 from durable.ui.formatting import moment, sentence, when
 from durable.ui.forms import Form, digest, existing_fork, fork_id, shown_ms, stamp_of
@@ -40,6 +40,10 @@ async def act(form: Form, visit: Visit, target: Target, client: Client) -> Respo
     one = await handle.metadata()
     seen = form.get("seen")
     if seen not in (None, stamp_of(one)):
+        if target.verb == "retry" and one.status is Status.FAILED:
+            again = visit.form("retry", target.id, hidden(seen=stamp_of(one)), el("button.main", "Retry again"))
+            reason = join("It has run since the page was loaded, and failed again ", when(one.updated_at, visit.now_ms), ".")
+            return _ask_again(visit, one, "Nothing was retried", reason, again)
         status = one.status.value.lower()
         raise WorkflowError(f"{target.id!r} has changed since the page was loaded, and is {status} now. Nothing was done.")
     if seen and target.verb in ("retry", "restart") and "after" not in form and (forked_id := await existing_fork(client, one)):

@@ -47,6 +47,8 @@ class _Confirmed(msgspec.Struct, frozen=True):
     until: Milliseconds | None = None
     seen: str = ""
     """The `_digest_of` the failures that were counted."""
+    after: int = 0
+    """How many they were, if this is the second confirmation. It also covers fewer, because retention may keep deleting some."""
 
 
 async def confirm(visit: Visit, asked: Filter, client: Client) -> Response:
@@ -85,7 +87,7 @@ async def _retry_all(confirmed: _Confirmed, visit: Visit, asked: Filter, client:
     left_out = await _leave_out_unfit(client, matches)
     if confirmed.seen and not matches.by_id and not matches.missing:
         return RedirectResponse(visit.url(**asked.query(done="none-left")), 303)
-    if confirmed.seen != _digest_of(matches):
+    if confirmed.seen != _digest_of(matches) and not 0 < len(matches.by_id) < confirmed.after:
         title = f"Retry {counted(len(matches.by_id), 'execution')}?" if matches.by_id else "There is nothing to retry"
         parts = _confirmation(confirmed, visit, asked, matches, left_out)
         return HTMLResponse(visit.problem(title, *parts, back=visit.url(**asked.query())), 409 if confirmed.seen else 200)
@@ -99,10 +101,15 @@ async def _leave_out_unfit(client: Client, matches: Matches) -> list[str]:
     failures = list(matches.by_id.values())
     forks = await in_batches(partial(existing_fork, client), failures)
     diverged_ids = [one.workflow_id for one in failures if one.status is Status.DIVERGED]
-    forked_ids = [one.workflow_id for one, fork in zip(failures, forks, strict=True) if fork]
-    for workflow_id in {*diverged_ids, *forked_ids}:
+    forked_ids = {one.workflow_id for one, fork in zip(failures, forks, strict=True) if fork}
+    parent_ids = {each for forked_id in forked_ids for each in matches.ancestor_ids(forked_id)} - forked_ids
+    for workflow_id in {*diverged_ids, *forked_ids, *parent_ids}:
         del matches.by_id[workflow_id]
-    groups = (diverged_ids, "diverged execution", "only other code can mend"), (forked_ids, "execution", "somebody has forked")
+    groups = [
+        (diverged_ids, "diverged execution", "only other code can mend"),
+        (forked_ids, "execution", "somebody has forked"),
+        (parent_ids, "parent", "would retry a forked child"),
+    ]
     return [f"{counted(len(ids), noun)} that {reason}" for ids, noun, reason in groups if ids]
 
 
@@ -127,6 +134,8 @@ def _confirmation(confirmed: _Confirmed, visit: Visit, asked: Filter, matches: M
         yield el("p.warning", _DETACHED)
     times = [one.updated_at for one in matches.by_id.values()]
     fields = hidden(all=confirmed.all, since=str(min(times)), until=str(max(times) + 1), seen=_digest_of(matches))
+    if confirmed.seen and not matches.missing:  # a partition that comes back would add failures
+        fields += hidden(after=str(count))
     button = el("button.main", f"Retry {counted(count, 'execution')}", disabled=visit.refuses_repairs)
     yield el("form", fields, button, method="post", action=visit.url("retry", **asked.query()))
     yield from (el("p", visit.link(workflow_id)) for workflow_id in islice(matches.by_id, NAMED_MAX))

@@ -6,6 +6,7 @@ field ``after`` says what she has been told of.
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 from collections.abc import Mapping
 from contextlib import suppress
@@ -14,9 +15,11 @@ from typing import Annotated
 import msgspec
 
 from durable.client.base import Client
-from durable.errors import WorkflowNotFound
+from durable.errors import DurableError
 from durable.journal.entries import WorkflowMetadata
 
+LOOK_S = 2.0
+"""How long a retry waits to learn whether somebody has forked its execution."""
 Form = Mapping[str, str]
 Milliseconds = Annotated[int, msgspec.Meta(ge=0, le=10**14)]
 
@@ -45,7 +48,8 @@ def fork_id(one: WorkflowMetadata, earlier_fork_id: str | None = None) -> str:
 
 
 async def existing_fork(client: Client, one: WorkflowMetadata, earlier_fork_id: str | None = None) -> str | None:
-    """Return the `fork_id` if the store has that execution."""
-    with suppress(WorkflowNotFound, ValueError):  # the second is for an id that would be too long
-        return (await client.handle(fork_id(one, earlier_fork_id)).metadata()).workflow_id
+    """Return the `fork_id` if the store is known to have that execution. Its partition may be down, or its id too long."""
+    with suppress(DurableError, TimeoutError):
+        async with asyncio.timeout(LOOK_S):
+            return (await client.handle(fork_id(one, earlier_fork_id)).metadata()).workflow_id
     return None

@@ -169,3 +169,22 @@ async def test_list_of_one_error_reads_past_many_whose_names_contain_it() -> Non
         await asyncio.sleep(60)
         await fail(runtime, *(f"courier-{number}" for number in range(120)))
         assert (await Tab(runtime).open("/?tab=failed&error=ConnectionError")).text("a.id") == "bank"
+
+
+@in_virtual_time
+async def test_second_confirmation_covers_a_set_that_has_shrunk_again() -> None:
+    async with durable.open("memory:") as runtime:
+        await fail(runtime, "a", "b", "c")
+        tab = await Tab(runtime).open("/retry")
+        for workflow_id in "a", "b":
+            await runtime.handle(workflow_id).forget()
+            await tab.press(r"Retry \d")
+        assert tab.said == "Retried 1 execution."
+
+
+@in_virtual_time
+async def test_id_that_is_too_long_for_a_fork_is_retried() -> None:
+    async with durable.open("memory:") as runtime:
+        await fail(runtime, "x" * 510)
+        tab = await Tab(runtime).open("/retry")
+        assert (await tab.press("Retry 1")).is_green
