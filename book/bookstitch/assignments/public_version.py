@@ -14,11 +14,11 @@ from urllib.parse import unquote
 
 from bookstitch.assignments import nbgrader_config, nbgrader_marks, otter_marks
 from bookstitch.assignments.regions import Delimiters, PublicCell, source_of
+from bookstitch.prose.expressions import VALUES, expressions_in
 
 ROLE = "bookstitch_role"  # in the metadata of a public code cell: "gap" or "test"
-WITHHELD = "bookstitch_withheld"  # in the metadata of a public code cell: its outputs are left out
+WITHHELD = "bookstitch_withheld"  # in the metadata of a public cell: its outputs, or the values of its `{eval}`, are left out
 DELIMITERS = "bookstitch_delimiters"  # in the metadata of a teacher's notebook: those of its course
-VALUES = "user_expressions"  # in the metadata of a Markdown cell: what JupyterLab MyST has saved for each `{eval}`
 TELLING_METADATA = ("widgets", "otter", DELIMITERS)  # the first two have the outputs of widgets, and all of otter's tests
 
 
@@ -151,9 +151,9 @@ def language_of(notebook: Any) -> str:
 
 
 def clear_outputs(cell: Any) -> None:
-    cell["metadata"].pop(VALUES, None)
-    if cell["cell_type"] == "code":
+    if cell["metadata"].pop(VALUES, None) or cell["cell_type"] == "code":
         cell["metadata"][WITHHELD] = True
+    if cell["cell_type"] == "code":
         cell["outputs"] = []
         cell["execution_count"] = None
 
@@ -162,7 +162,7 @@ def replace_source(cell: Any, source: str) -> None:
     """Give a cell its public text, and remove the pictures and values that only the secret text showed."""
     cell["source"] = source
     if values := cell["metadata"].get(VALUES):
-        cell["metadata"][VALUES] = [value for value in values if f"{{eval}}`{value.get('expression')}`" in source]
+        cell["metadata"][VALUES] = [value for value in values if value.get("expression") in expressions_in(source)]
     cell["metadata"].pop("load", None)  # MyST-NB would read the secret text from that file again
     for attachment_name in list(cell.get("attachments") or ()):
         if f"attachment:{unquote(attachment_name)}" not in unquote(source):

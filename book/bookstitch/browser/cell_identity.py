@@ -12,8 +12,8 @@ from typing import Any
 
 from bookstitch.assignments.nbgrader_marks import grading_of
 from bookstitch.caching.fingerprints import digest
+from bookstitch.notebooks.cell_options import NUMBER
 from bookstitch.notebooks.discovery import Notebook
-from bookstitch.notebooks.results import NUMBER
 
 POSITIONAL_ID = re.compile(r"(cell-)?\d{1,4}")  # nbstripout numbers the cells, and so does a run if they have no ids
 

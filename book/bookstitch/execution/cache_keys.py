@@ -1,8 +1,8 @@
 """The name under which a notebook's result is kept.
 
 It is a hash of the notebook's code, tags and kernel, the library's source, the files beside the notebooks, and the parameters.
-Files elsewhere are known only after a run (`inputs`), and the `store` checks those, and the installed packages. A notebook's prose
-is not in the hash, so editing it executes nothing.
+Files elsewhere are known only after a run (`inputs`), and the `store` checks those, and the installed packages. Of a notebook's
+prose, only the expressions of `{eval}` are in the hash, so editing the rest executes nothing.
 
 Limit: upgrading a package that no demo imports still runs them all again. Wrong output costs more than a minute of kernels.
 """
@@ -17,6 +17,7 @@ from bookstitch.config.settings import Settings
 from bookstitch.execution import inputs
 from bookstitch.notebooks.discovery import Notebook
 from bookstitch.notebooks.parameters import is_injected, sets_parameters
+from bookstitch.notebooks.values import places_in
 
 
 def common_digests(settings: Settings) -> list[str]:
@@ -42,6 +43,7 @@ def demo_digest(demo: Notebook, common_digest: str, kernel: object = None, *, co
     """The hash of one notebook. The results of version 0.5 and earlier count the empty cells, which Shift-Enter leaves behind."""
     sources_and_tags = [(cell["source"], cell.get("metadata", {}).get("tags", [])) for cell in demo.code_cells]
     counted_cells = [(source, tags) for source, tags in sources_and_tags if source.strip() or tags or counts_empty_cells]
+    counted_cells += [(expression, [code_cell_count]) for code_cell_count, expression in places_in(demo.content["cells"])]
     tagged_cells = list(filter(sets_parameters, demo.content["cells"])) if demo.gets_parameters else []
     if len(tagged_cells) > 1 or any(map(is_injected, tagged_cells)):  # committed results without this part ran other cells
         return digest(common_digest, kernel, counted_cells, [cell["source"] for cell in tagged_cells])

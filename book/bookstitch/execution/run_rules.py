@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from bookstitch.assignments.public_version import is_assignment
 from bookstitch.config.rules import is_number
 from bookstitch.notebooks.discovery import Notebook
+from bookstitch.notebooks.values import places_in
 
 MYST_NB_TIMEOUT_S = 30  # its default, which Jupyter Book passes on as if the author had chosen it
 UNLIMITED_S = 7 * 86_400
@@ -28,9 +28,7 @@ class RunRules:
             return not notebook.saved
         if not self.asks_for(notebook) or any(map(notebook.path.match, self.excluded_patterns)):
             return False
-        if self.needs_live_kernel(notebook):
-            return True
-        has_code = any(cell["source"].strip() for cell in notebook.code_cells)
+        has_code = any(cell["source"].strip() for cell in notebook.code_cells) or bool(places_in(notebook.content["cells"]))
         return has_code and not notebook.saved and self.mode_of(notebook) != "off"
 
     def asks_for(self, chapter: Notebook) -> bool:
@@ -43,10 +41,6 @@ class RunRules:
         if self.run == "auto":  # MyST-NB's rule
             return len(cells_with_outputs) < len(chapter.code_cells) or self.mode_of(chapter) != "auto"
         return bool(self.run)
-
-    def needs_live_kernel(self, chapter: Notebook) -> bool:
-        """Whether a chapter's run is left to MyST-NB, whose `eval` asks a kernel while the page is read."""
-        return self.mode_of(chapter) == "inline" and not is_assignment(chapter.content)
 
     def mode_of(self, chapter: Notebook) -> str:
         return str(execution_option(chapter, "mode", self.mode))

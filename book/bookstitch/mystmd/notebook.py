@@ -13,8 +13,9 @@ from bookstitch.messages import translate
 from bookstitch.mystmd import cells
 from bookstitch.mystmd.tree import Node, is_code_cell, make_node, raw_html, text, walk
 from bookstitch.mystmd.unsupported import NOT_EDITABLE, why_unsupported
+from bookstitch.notebooks.cell_options import NUMBER
 from bookstitch.notebooks.discovery import Notebook
-from bookstitch.notebooks.results import NUMBER, cell_name
+from bookstitch.notebooks.results import cell_name
 from bookstitch.problems import BookError
 from bookstitch.prose.outline import take_title
 from bookstitch.stitching import outputs

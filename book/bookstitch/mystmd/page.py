@@ -15,8 +15,9 @@ from bookstitch.messages import translate
 from bookstitch.mystmd import cells, notebook
 from bookstitch.mystmd.tree import Node, embed, make_node, raw_html, text, walk
 from bookstitch.mystmd.unsupported import NOT_EDITABLE, why_unsupported
+from bookstitch.notebooks.cell_options import NUMBER
 from bookstitch.notebooks.discovery import Notebook
-from bookstitch.notebooks.results import NUMBER, Result, prepare_notebook, with_outputs
+from bookstitch.notebooks.results import Result, prepare_notebook, with_outputs
 from bookstitch.problems import BookError
 from bookstitch.publishing import notebook_links
 from bookstitch.stitching import outputs

@@ -17,6 +17,8 @@ REMEDIES = {
 
 def why_unsupported(node: Node) -> str | None:
     """Return the message for a node that Jupyter Book 2 cannot show, or None."""
+    if node["type"] == "mystRole" and node["name"] == "demo":
+        return "the role {demo} works only in Sphinx and Jupyter Book 1; show the cell with the directive {demo}"
     directive_name = node["name"].removeprefix("bookstitch-") if node["type"] in ("mystDirective", "mystRole") else None
     if node["type"] == "exercise":  # MyST's own, unless its title names a folder of modules
         titles = [child for child in node.get("children", []) if child["type"] == "admonitionTitle"]

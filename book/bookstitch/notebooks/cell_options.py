@@ -9,6 +9,7 @@ import re
 from typing import Any
 
 OPTIONS = "bookstitch_options"  # in a cell's metadata: its caption and its label
+NUMBER = "bookstitch_number"  # in a cell's metadata: its position in the source, from 1; an added cell has none
 OPTION_BLOCK = re.compile(r"\s*(?:# ?\|.*\n?)+")
 OPTION = re.compile(r"^# ?\| ?(tags|caption|fig-cap|label):(.*\n?(?:# ?\|(?:  | ?- ).*\n?)*)", re.MULTILINE)
 

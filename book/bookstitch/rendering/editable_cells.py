@@ -25,8 +25,9 @@ from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
 from bookstitch.markup import tag
 from bookstitch.messages import translate
+from bookstitch.notebooks.cell_options import NUMBER
 from bookstitch.notebooks.discovery import Notebook, select
-from bookstitch.notebooks.results import NUMBER, Result, cell_name, with_outputs
+from bookstitch.notebooks.results import Result, cell_name, with_outputs
 from bookstitch.privacy.public import assignment_mode
 from bookstitch.privacy.solution_files import data_files_for_students
 from bookstitch.problems import BookError

@@ -13,8 +13,8 @@ import nbformat
 from docutils import nodes
 from sphinx import addnodes
 
+from bookstitch.notebooks.cell_options import NUMBER
 from bookstitch.notebooks.discovery import Notebook, number_of
-from bookstitch.notebooks.results import NUMBER
 from bookstitch.rendering.boxes import fill_box, render_cell
 from bookstitch.rendering.links import Links
 from bookstitch.steps import at_rest

@@ -17,16 +17,19 @@ from myst_parser.warnings_ import create_warning
 from nbformat import NotebookNode
 from sphinx.util.logging import getLogger
 
-from bookstitch.notebooks.results import NUMBER
+from bookstitch.assignments.public_version import WITHHELD
+from bookstitch.notebooks.cell_options import NUMBER
 from bookstitch.problems import BookError
 from bookstitch.prose import jupyter_markdown
+from bookstitch.prose.expressions import VALUES, expressions_in
 from bookstitch.prose.jupyter_cells import convert_cells
 from bookstitch.rendering import anchors, mime_types
 from bookstitch.rendering.links import Links
 from bookstitch.rendering.renderer import Renderer, can_highlight, markdown_parser
 from bookstitch.stitching import outputs
-from bookstitch.stitching.build_state import LINES_PER_CELL, build_of
-from bookstitch.stitching.cell_selection import BadRequest
+from bookstitch.stitching.build_state import LINES_PER_CELL, build_of, page_of, source_location
+from bookstitch.stitching.cell_selection import FOLLOWS_SOLUTION, BadRequest
+from bookstitch.stitching.outputs import TEXT
 
 JUPYTER_EXTENSIONS = {"amsmath", "dollarmath", "linkify", "strikethrough", "tasklist"}
 
@@ -40,7 +43,8 @@ def notebook_tokens(links: Links, notebook: Any, page_node: nodes.Element | None
     renderer = parser.renderer
     renderer.begin(links, page_node)
     logger = Logger(document, links.demo.path)
-    with NotebookClientBase(notebook, links.demo.path, nb_config, logger) as client:
+    with StoredValues(notebook, links.demo.path, nb_config, logger) as client:
+        client.links = links
         parser.options.update({"nb_config": nb_config, "nb_client": client})
         document["nb_renderer"] = mime_types.renderer_class(nb_config.render_plugin)(renderer, logger)
         prepare_cells(links, notebook, nb_config)  # the client has taken the glue, even from outputs that are dropped here
@@ -110,6 +114,46 @@ def with_own_options(document: nodes.document, config: Any, metadata: dict[str, 
         create_warning(document, message, warning_type, line=1)
 
     return merge_file_level(config, metadata, warn)
+
+
+class StoredValues(NotebookClientBase):  # type: ignore[misc]
+    """Answers MyST-NB's `eval` with the values of the cell that is being rendered. A value that is missing stops the build.
+
+    Only a notebook that has not run shows the expression instead, because the build reports that notebook already.
+    """
+
+    links: Links
+    line = 0  # of the role or the directive that is being rendered
+
+    def eval_variable(self, name: str) -> list[Any]:
+        data = self.data_of(name)
+        return [{"data": {TEXT: name} if data is None else mime_types.adapt(self.links.env, data)}]
+
+    def data_of(self, expression: str) -> dict[str, Any] | None:
+        cell = next((cell for cell in self.notebook.cells if cell.metadata.get(NUMBER) == self.line // LINES_PER_CELL), None)
+        values = cell.metadata.get(VALUES, ()) if cell else ()
+        result = next((value["result"] for value in values if value["expression"] == expression), None)
+        if result is not None and "data" in result:
+            return dict(result["data"])
+        build = self.links.build
+        notebook_result = build.results.get(self.links.demo.key)
+        if notebook_result is not None and not build.has_run(notebook_result):
+            return None
+        location = source_location(build.settings, self.links.document["source"], self.line)
+        subject = f"{location}: {{eval}}`{expression}`"
+        if result is not None:
+            problem = f"{subject} failed: {result.get('ename')}: {result.get('evalue')}"
+        elif cell is None or (cell.cell_type == "markdown" and expression not in expressions_in(cell.source)):
+            problem = f"{subject} gets a value only where a Markdown cell or a caption spells it out; move it there"
+        elif cell.metadata.get(WITHHELD):
+            problem = f"{subject} {FOLLOWS_SOLUTION}"
+        else:
+            problem = f"{subject} has no value, because the build does not run this notebook; let it run, or type the value"
+            if build.settings.falls_back:  # such a book shows what it can of other people's notebooks
+                getLogger(__name__).warning("%s", problem, type="bookstitch", subtype="output")
+                return None
+        page_of(self.links.env).problems.append(problem)
+        return None
 
 
 class Logger(SphinxDocLogger):  # type: ignore[misc]

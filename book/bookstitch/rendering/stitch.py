@@ -31,6 +31,8 @@ from bookstitch.stitching.outputs import WIDGET_VIEW
 from bookstitch.widgets.trees import WIDGET_STATE, widget_models
 
 VERBATIM = (nodes.literal, nodes.FixedTextElement, nodes.math, nodes.system_message)
+NO_KERNEL = "does not have a running kernel"  # MyST-NB's warning, which would leave a gap in the sentence
+EVAL_NEEDS_NOTEBOOK = "{eval} has a value only in a notebook that bookstitch runs; quote a notebook's cell, as in {demo}`3#mean`"
 
 
 class Request(nodes.General, nodes.Element):
@@ -52,6 +54,8 @@ class StitchDemos(SphinxTransform):
             with self.noting_faults(node):
                 if isinstance(node, Request):
                     self.stitch(node, node["number"], node["options"])
+                elif isinstance(node, nodes.system_message) and NO_KERNEL in node.astext():
+                    raise BadRequest(EVAL_NEEDS_NOTEBOOK)
                 elif isinstance(node, nodes.raw):
                     demo_number = parse_comment(node.astext(), "none" if is_output(node) else lookalike_rule)
                     if demo_number is not None:
@@ -123,8 +127,7 @@ class StitchDemos(SphinxTransform):
 
     def render_excerpt(self, node: nodes.Element, result: Result, notebook: Any, options: dict[str, Any]) -> nodes.Element:
         """Render an excerpt."""
-        is_executed = (result.demo.saved or not self.build.dry) and not result.fallback_cause
-        keep_one_cell(self.build.settings, notebook, options, is_executed=is_executed)
+        keep_one_cell(self.build.settings, notebook, options, is_executed=self.build.has_run(result))
         rendered_node = render_cell(self.document, node, result.demo, notebook)
         for image in rendered_node.findall(nodes.image):
             image.attributes |= {key: options[key] for key in ("alt", "width") if key in options}

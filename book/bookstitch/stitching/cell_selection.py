@@ -15,9 +15,10 @@ from nbformat.v4 import new_output
 from bookstitch.assignments.public_version import WITHHELD
 from bookstitch.config.settings import Settings
 from bookstitch.messages import translate
+from bookstitch.notebooks.cell_options import NUMBER
 from bookstitch.notebooks.cell_options import OPTIONS as CELL_OPTIONS
 from bookstitch.notebooks.discovery import NOTEBOOK_SIGNS, Key, number_of, unknown_demo_message
-from bookstitch.notebooks.results import NUMBER, Result
+from bookstitch.notebooks.results import Result
 from bookstitch.privacy.leaks import notebook_leaks
 from bookstitch.prose.jupyter_cells import IS_EXCERPT
 from bookstitch.stitching.markers import VALID_MARKER
@@ -33,6 +34,7 @@ VALUE_PATTERNS = {
 TAGS_TO_SHOW = {"output": ["remove-input"], "code": ["remove-output"], "both": []}
 HIDING_TAG = re.compile(r"(remove|hide)[-_](cell|input|output)")
 BAD_CAPTION = "a caption must begin with a paragraph; write `1\\.` for a number that does not start a list"
+FOLLOWS_SOLUTION = "could give an answer away, because it comes from a solution or follows one; quote an earlier value, or type it"
 NESTED_DEMO = "a demo cannot show another demo; move this marker to a page"
 
 

@@ -27,6 +27,7 @@ from nbclient.exceptions import CellExecutionComplete
 from nbclient.util import run_sync
 from papermill.clientwrap import PapermillNotebookClient
 
+from bookstitch.notebooks.values import PLACE
 from bookstitch.widgets import plan, trees
 from bookstitch.widgets.recorder import CannotRecord, Recorder
 from bookstitch.widgets.trees import FINDINGS, Models, Tree
@@ -68,7 +69,7 @@ class WidgetClient(PapermillNotebookClient):  # type: ignore[misc]
             began_at = time.monotonic()
             self.examine_widgets()
             self.recording.postpone_deadline(time.monotonic() - began_at)
-        super().execute_cell(cell, cell_index)
+        super().execute_cell(cell, cell_index, store_history=PLACE not in cell.metadata)  # the cells keep their counts
         views = list(filter(trees.is_view, cell.get("outputs", ())))
         if not views:
             return

@@ -1,0 +1,53 @@
+"""Finds the expressions that a cell's prose quotes with `{eval}`.
+
+Their values are kept in the cell's metadata, under `VALUES`, in the form in which JupyterLab MyST saves them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import cache
+from typing import Any
+
+VALUES = "user_expressions"  # in a cell's metadata: a list of {"expression": …, "result": …}
+LISTINGS = ("{code", "{sourcecode}", "{raw}", "{math}")  # the directives whose content is not Markdown
+
+
+def expressions_in(text: str) -> list[str]:
+    """Return each expression once, but none that a listing or a comment only shows.
+
+    >>> expressions_in("It takes {eval}`steps` steps, as ``{eval}`rolls` `` shows.")
+    ['steps']
+    """
+    return list(dict.fromkeys(parse(text))) if "{eval" in text else []
+
+
+def results_in(cell: Any) -> list[dict[str, Any]]:
+    return [value["result"] for value in cell.get("metadata", {}).get(VALUES, ())]
+
+
+def parse(text: str) -> Iterator[str]:
+    for block in parser().parse(text):
+        roles = (token for token in block.children or () if token.type == "myst_role")
+        yield from (role.content for role in roles if role.meta["name"] == "eval")
+        name, _, argument = block.info.strip().partition("}")
+        if name in ("{eval", "{eval:figure"):
+            yield argument.strip()
+        if (
+            block.type.endswith("fence")
+            and not f"{name}}}".startswith(LISTINGS)
+            and (name.startswith("{") or block.type != "fence")
+        ):
+            yield from parse(argument)
+            yield from parse(block.content)
+
+
+@cache
+def parser() -> Any:
+    """It knows every syntax of MyST that indents or hides prose. A book that has not enabled one loses nothing by that."""
+    from markdown_it import MarkdownIt
+    from mdit_py_plugins import colon_fence, deflist, field_list, footnote, myst_blocks, myst_role
+
+    markdown = MarkdownIt().enable("table").use(myst_role.myst_role_plugin).use(myst_blocks.myst_block_plugin)
+    markdown.use(colon_fence.colon_fence_plugin).use(deflist.deflist_plugin).use(field_list.fieldlist_plugin)
+    return markdown.use(footnote.footnote_plugin).disable("footnote_tail")  # it drops a footnote to which another cell refers

@@ -1,0 +1,185 @@
+"""A sentence quotes a computed value, with `{eval}` in its own notebook or `{demo}` on any page, and never has a gap."""
+
+from __future__ import annotations
+
+import pytest
+
+pytest.importorskip("myst_nb", reason="the extra `book` is not installed")
+
+from bookmaker import code, displayed, markdown, marker, printed, ran
+from bookstitch.prose.expressions import expressions_in
+from coursemaker import Course
+from sitefiles import files_with
+
+SOLUTION = "### BEGIN SOLUTION\nanswer = 6000 + 17\n### END SOLUTION\nanswer"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "A {eval}`x`.",
+        "# A {eval}`x`",
+        "[^note]: One.\n\n    Two {eval}`x`.",
+        "Term\n: One.\n\n    Two {eval}`x`.",
+        "| a |\n|---|\n| {eval}`x` |",
+        "```{note}\nA {eval}`x`.\n```",
+        "::::{admonition} A {eval}`x`\n::::",
+        ":::tip\nA {eval}`x`.\n:::",
+        "```{eval} x\n```",
+        ":::{eval:figure} x\n:::",
+    ],
+)
+def test_expression_is_found(text):
+    assert expressions_in(text) == ["x"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "    {eval}`x`",
+        "```md\n{eval}`x`\n```",
+        "```{code-block} md\n{eval}`x`\n```",
+        "`` {eval}`x` ``",
+        "<!-- {eval}`x` -->",
+        "% {eval}`x`",
+    ],
+)
+def test_expression_that_is_only_shown_does_not_run(text):
+    assert expressions_in(text) == []
+
+
+@pytest.fixture
+def course(tmp_path):
+    made = Course(tmp_path)
+    made.configure("myst_enable_extensions = ['colon_fence']")
+    made.toc("*")
+    return made
+
+
+def refusal(course):
+    outcome = course.command("build")
+    assert outcome.status != 0, outcome.text
+    return outcome.text
+
+
+@pytest.mark.slow
+def test_eval_has_the_value_of_its_place_and_leaves_the_run_as_it_is(course):
+    course.configure("myst_enable_extensions = ['colon_fence']", parameters={"size": 500})
+    course.chapter(
+        "roots",
+        markdown("# Roots"),
+        code("import numpy as np\nsize = 10", "parameters"),
+        code('name = "it\'s <b>"\nsize'),
+        markdown("## Of {eval}`size`\n\nA {eval}`np.float64(size)`, {eval}`name`.[^1]\n\n[^1]: Note {eval}`size + 1`."),
+        code("#| caption: Twice is {eval}`size`.\nsize = 2 * _\nsize"),
+        markdown("B {eval}`size`.\n\n:::{eval} size + 3\n:::"),
+    )
+    course.build("-W")
+    text = course.body("roots").get_text()
+    for words in ("Of 500", "A 500.0, it's <b>.", "Note 501.", "Twice is 1000.", "B 1000.", "1003"):
+        assert words in text.replace("’", "'")  # noqa: RUF001
+
+
+@pytest.mark.slow
+def test_only_an_edit_of_an_expression_runs_the_notebook_again(course):
+    def build(*prose):
+        course.chapter("roots", markdown("# Roots"), code("steps = 5"), *map(markdown, prose))
+        return course.build("-W").executed
+
+    build("It needs {eval}`steps`.")
+    assert build("A new cell.", "Newton needs {eval}`steps`.") == 0
+    assert build("Newton needs {eval}`steps + 1`.") == 1
+    assert "Newton needs 6." in course.texts("roots", "p")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("expression", "cause"), [("stpes", "NameError"), ("1 +", "SyntaxError"), ("print(1)", "None")])
+def test_failed_expression_stops_the_build_with_its_place(course, expression, cause):
+    course.chapter("roots", markdown("# Roots"), code("steps = 5"), markdown(f"It needs {{eval}}`{expression}`."))
+    for _ in range(2):
+        message = refusal(course)
+        assert f"roots.ipynb: cell 3: {{eval}}`{expression}` failed" in message
+        assert cause in message
+
+
+@pytest.mark.slow
+def test_value_is_checked_for_leaks(course):
+    course.configure(leaks=["/sk-[0-9]+/"])
+    course.chapter("roots", markdown("# Roots"), code("key = 'sk-' + '123'"), markdown("It is {eval}`key`."))
+    assert "roots.ipynb: cell 3: output shows" in refusal(course)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("page", ["Later: {eval}`answer`.", "Later: {demo}`sheet#2`."])
+def test_answer_is_never_quoted(course, page):
+    course.chapter("sheet", markdown("# Sheet"), code(SOLUTION), markdown(page))
+    assert "could give an answer away" in refusal(course)
+    assert files_with(course.root / "_build/html", "6017") == []
+
+
+def test_saved_notebook_shows_the_values_that_jupyterlab_has_saved(course):
+    prose = markdown("We rolled {eval}`rolls` times.")
+    course.saved("01-dice", ran("rolls = 6"), prose)
+    course.page("page", f"# Page\n\n{marker(1)}")
+    assert "the build does not run this notebook" in refusal(course)
+    prose["metadata"]["user_expressions"] = [{"expression": "rolls", "result": {"status": "ok", "data": {"text/plain": "6"}}}]
+    course.saved("01-dice", ran("rolls = 6"), prose)
+    course.build("-W")
+    assert "We rolled 6 times." in course.texts("page", "p")
+
+
+def test_eval_on_a_page_without_code_names_the_role_to_use(course):
+    course.page("page", "# Page\n\nIt needs {eval}`steps`.")
+    assert "page.md:3: {eval} has a value only in a notebook" in refusal(course)
+
+
+def with_values(course, mean="3.5"):
+    course.saved(
+        "01-dice",
+        ran("#| label: mean\nmean", displayed({"text/plain": f"np.float64({mean})"}), tags=("remove-cell",)),
+        ran("#| label: name\nprint(name)", printed("'<two> *dice*'\n")),
+        ran("#| label: law\nlaw", displayed({"text/plain": "x**2", "text/latex": r"$\displaystyle x^2$"})),
+        ran("#| label: table\ntable", displayed({"text/plain": "a\n1", "text/html": "<table></table>"})),
+        ran("#| label: lines\nprint(lines)", printed("a\nb\n")),
+        ran("#| label: silent\nx = 1"),
+    )
+
+
+def test_demo_role_quotes_text_and_formulas_in_headings_too_and_follows_an_edit(course):
+    course.configure("smartquotes = False")
+    course.page("page", "# A mean of {demo}`1#mean`\n\nOf {demo}`demos/01-dice#name`, by {demo}`1#law`.")
+    with_values(course)
+    course.build("-W")
+    assert course.texts("page", "p") == [r"Of '<two> *dice*', by \(x^2\)."]
+    with_values(course, mean="7.0")
+    course.build("-W")
+    assert course.texts("page", "h1") == ["A mean of 7.0"]
+    assert "A mean of 7.0" in course.html("index")
+
+
+@pytest.mark.parametrize(
+    ("target", "reason"),
+    [
+        ("1#maen", "there is no cell 'maen'"),
+        ("2#mean", "unknown demo number 2"),
+        ("mean", "write a notebook's number or path"),
+        ("1#table", "neither one line of text nor a formula"),
+        ("1#lines", "neither one line of text nor a formula"),
+        ("1#silent", "shows no value"),
+    ],
+)
+def test_value_that_cannot_be_quoted_stops_the_build_with_its_place(course, target, reason):
+    with_values(course)
+    course.page("page", f"# Page\n\nIt is {{demo}}`{target}`.")
+    message = refusal(course)
+    assert f"page.md:3: {{demo}}`{target}`: " in message
+    assert reason in message
+
+
+@pytest.mark.parametrize(("target", "private"), [("1#mean", "demos/01-dice.ipynb"), ("exam#2", "exam.ipynb")])
+def test_private_notebook_is_never_quoted(course, target, private):
+    with_values(course)
+    course.chapter("exam", markdown("# Exam"), ran("mean", displayed({"text/plain": "3.5"})), bookstitch={"saved": True})
+    course.configure(private=[private], allow_unused=True)
+    course.page("page", f"# Page\n\nIt is {{demo}}`{target}`.")
+    assert f"page.md:3: {{demo}}`{target}`: " in refusal(course)
