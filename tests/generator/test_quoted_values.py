@@ -72,7 +72,7 @@ def test_eval_has_the_value_of_its_place_and_leaves_the_run_as_it_is(course):
         code('name = "it\'s <b>"\nsize'),
         markdown("## Of {eval}`size`\n\nA {eval}`np.float64(size)`, {eval}`name`.[^1]\n\n[^1]: Note {eval}`size + 1`."),
         code("#| caption: Twice is {eval}`size`.\nsize = 2 * _\nsize"),
-        markdown("B {eval}`size`.\n\n:::{eval} size + 3\n:::"),
+        markdown("B {eval}`size`.\n\n:::{eval} size+3\n:::"),
     )
     course.build("-W")
     text = course.body("roots").get_text()
@@ -176,10 +176,14 @@ def test_value_that_cannot_be_quoted_stops_the_build_with_its_place(course, targ
     assert reason in message
 
 
-@pytest.mark.parametrize(("target", "private"), [("1#mean", "demos/01-dice.ipynb"), ("exam#2", "exam.ipynb")])
-def test_private_notebook_is_never_quoted(course, target, private):
+@pytest.mark.parametrize(
+    ("target", "private", "reason"),
+    [("1#mean", "demos/01-dice.ipynb", "bookstitch_private"), ("./exam#2", "exam.ipynb", "no notebook")],
+)
+def test_private_notebook_is_never_quoted(course, target, private, reason):
     with_values(course)
     course.chapter("exam", markdown("# Exam"), ran("mean", displayed({"text/plain": "3.5"})), bookstitch={"saved": True})
     course.configure(private=[private], allow_unused=True)
     course.page("page", f"# Page\n\nIt is {{demo}}`{target}`.")
-    assert f"page.md:3: {{demo}}`{target}`: " in refusal(course)
+    assert reason in refusal(course)
+    assert files_with(course.root / "_build/html", "3.5") == []

@@ -12,7 +12,6 @@ from pathlib import Path
 from docutils import nodes
 from sphinx.util.docutils import SphinxRole
 
-from bookstitch import privacy
 from bookstitch.assignments.public_version import WITHHELD
 from bookstitch.privacy.leaks import notebook_leaks
 from bookstitch.privacy.public import public_notebook
@@ -43,9 +42,7 @@ class Quote(SphinxRole):
             raise BadRequest("write a notebook's number or path, then # and a cell's label, as in {demo}`3#mean`")
         result = look_up_result(settings, build.results, name, {"cell": selector}, folder)
         page_of(self.env).stamps[result.demo.key] = result.stamp
-        self.env.note_dependency(str(result.demo.path))
-        if not result.demo.is_chapter and privacy.why_private(settings, [result.demo.path]).get(result.demo.path) == privacy.CHOSEN:
-            raise BadRequest(f"{settings.name(result.demo.path)} is private")
+        self.env.note_dependency(str(result.demo.path))  # the `gate` refuses a private one
         cell = find_cell(public_notebook(settings, result, dry=build.dry).cells, selector)
         if cell.metadata.get(WITHHELD):
             raise BadRequest(f"the value {FOLLOWS_SOLUTION}")

@@ -10,7 +10,7 @@ from functools import cache
 from typing import Any
 
 VALUES = "user_expressions"  # in a cell's metadata: a list of {"expression": …, "result": …}
-LISTINGS = ("{code", "{sourcecode}", "{raw}", "{math}")  # the directives whose content is not Markdown
+LISTINGS = ("{code", "{sourcecode", "{raw", "{math")  # the directives whose content is not Markdown
 
 
 def expressions_in(text: str) -> list[str]:
@@ -33,11 +33,8 @@ def parse(text: str) -> Iterator[str]:
         name, _, argument = block.info.strip().partition("}")
         if name in ("{eval", "{eval:figure"):
             yield argument.strip()
-        if (
-            block.type.endswith("fence")
-            and not f"{name}}}".startswith(LISTINGS)
-            and (name.startswith("{") or block.type != "fence")
-        ):
+        is_directive = block.type == "colon_fence" or (block.type == "fence" and name.startswith("{"))
+        if is_directive and not name.startswith(LISTINGS):
             yield from parse(argument)
             yield from parse(block.content)
 

@@ -19,9 +19,10 @@ from sphinx.util.logging import getLogger
 
 from bookstitch.assignments.public_version import WITHHELD
 from bookstitch.notebooks.cell_options import NUMBER
+from bookstitch.notebooks.values import places_in
 from bookstitch.problems import BookError
 from bookstitch.prose import jupyter_markdown
-from bookstitch.prose.expressions import VALUES, expressions_in
+from bookstitch.prose.expressions import VALUES
 from bookstitch.prose.jupyter_cells import convert_cells
 from bookstitch.rendering import anchors, mime_types
 from bookstitch.rendering.links import Links
@@ -143,7 +144,7 @@ class StoredValues(NotebookClientBase):  # type: ignore[misc]
         subject = f"{location}: {{eval}}`{expression}`"
         if result is not None:
             problem = f"{subject} failed: {result.get('ename')}: {result.get('evalue')}"
-        elif cell is None or (cell.cell_type == "markdown" and expression not in expressions_in(cell.source)):
+        elif cell is None or expression not in [place.expression for place in places_in([cell])]:
             problem = f"{subject} gets a value only where a Markdown cell or a caption spells it out; move it there"
         elif cell.metadata.get(WITHHELD):
             problem = f"{subject} {FOLLOWS_SOLUTION}"
