@@ -27,6 +27,8 @@ SOLUTION = "### BEGIN SOLUTION\nanswer = 6000 + 17\n### END SOLUTION\nanswer"
         ":::tip\nA {eval}`x`.\n:::",
         "```{eval} x\n```",
         ":::{eval:figure} x\n:::",
+        "```{code-block} python\n:caption: A {eval}`x`\n{eval}`y`\n```",
+        '<div class="admonition">\n    <p>A {eval}`x`.</p>\n</div>',
     ],
 )
 def test_expression_is_found(text):
@@ -77,7 +79,26 @@ def test_eval_has_the_value_of_its_place_and_leaves_the_run_as_it_is(course):
     course.build("-W")
     text = course.body("roots").get_text()
     for words in ("Of 500", "A 500.0, it's <b>.", "Note 501.", "Twice is 1000.", "B 1000.", "1003"):
-        assert words in text.replace("’", "'")  # noqa: RUF001
+        assert words in text
+
+
+@pytest.mark.slow
+def test_eval_shows_pictures_tables_markdown_and_prices(course):
+    setup = "import pandas, matplotlib.figure, IPython.display as d\nplot = matplotlib.figure.Figure((1, 1))\n%matplotlib inline"
+    blocks = ":::{eval:figure} plot\nA plot.\n:::\n\n:::{eval} pandas.DataFrame([1])\n:::"
+    sentence = "Tea costs ${eval}`3` and coffee ${eval}`4`, {eval}`d.Markdown('**each**')`."
+    course.chapter("page", markdown("# Page"), code(setup + "\nplot.add_subplot();"), markdown(f"{blocks}\n\n{sentence}"))
+    course.build("-W")
+    assert course.body("page").select("figure img")
+    assert course.body("page").select("table")
+    assert "Tea costs $3 and coffee $4, each." in course.texts("page", "p")
+
+
+@pytest.mark.slow
+def test_value_that_the_page_hides_is_in_no_download(course):
+    course.chapter("page", markdown("# Page"), code("x = 6000"), markdown("```{only} teacher\n{eval}`x + 17`\n```"))
+    course.build("-W")
+    assert files_with(course.root / "_build/html", "6017") == []
 
 
 @pytest.mark.slow
@@ -103,9 +124,12 @@ def test_failed_expression_stops_the_build_with_its_place(course, expression, ca
 
 
 @pytest.mark.slow
-def test_value_is_checked_for_leaks(course):
+@pytest.mark.parametrize("tags", [[], ["remove-output"]])
+def test_value_is_checked_for_leaks(course, tags):
     course.configure(leaks=["/sk-[0-9]+/"])
-    course.chapter("roots", markdown("# Roots"), code("key = 'sk-' + '123'"), markdown("It is {eval}`key`."))
+    course.chapter(
+        "roots", markdown("# Roots"), code("key = 'sk-' + '123'"), markdown("It is {eval}`key`.") | {"metadata": {"tags": tags}}
+    )
     assert "roots.ipynb: cell 3: output shows" in refusal(course)
 
 
@@ -146,7 +170,6 @@ def with_values(course, mean="3.5"):
 
 
 def test_demo_role_quotes_text_and_formulas_in_headings_too_and_follows_an_edit(course):
-    course.configure("smartquotes = False")
     course.page("page", "# A mean of {demo}`1#mean`\n\nOf {demo}`demos/01-dice#name`, by {demo}`1#law`.")
     with_values(course)
     course.build("-W")

@@ -46,7 +46,8 @@ class Quote(SphinxRole):
         cell = find_cell(public_notebook(settings, result, dry=build.dry).cells, selector)
         if cell.metadata.get(WITHHELD):
             raise BadRequest(f"the value {FOLLOWS_SOLUTION}")
-        outputs = [output for output in visible_outputs(cell) if output.get("name") != "stderr"] if "outputs" in cell else []
+        cell.metadata.tags.append("remove-stderr")
+        outputs = visible_outputs(cell) if cell.cell_type == "code" else []
         if not outputs and not build.has_run(result):
             return nodes.literal("", selector)
         if not outputs or outputs[-1].output_type == "error":

@@ -5,11 +5,13 @@ Their values are kept in the cell's metadata, under `VALUES`, in the form in whi
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from functools import cache
 from typing import Any
 
 VALUES = "user_expressions"  # in a cell's metadata: a list of {"expression": …, "result": …}
+ADMONITION = re.compile(r"\s*<div[^>]*admonition")  # MyST can read its content as Markdown
 LISTINGS = ("{code", "{sourcecode", "{raw", "{math")  # the directives whose content is not Markdown
 
 
@@ -20,6 +22,16 @@ def expressions_in(text: str) -> list[str]:
     ['steps']
     """
     return list(dict.fromkeys(parse(text))) if "{eval" in text else []
+
+
+def read_price(state: Any, silent: bool) -> bool:
+    """An inline rule of markdown-it: a dollar before a quoted value opens no formula."""
+    if not state.src.startswith(("${eval}`", "${demo}`"), state.pos):
+        return False
+    if not silent:
+        state.pending += "$"
+    state.pos += 1
+    return True
 
 
 def results_in(cell: Any) -> list[dict[str, Any]]:
@@ -34,9 +46,13 @@ def parse(text: str) -> Iterator[str]:
         if name in ("{eval", "{eval:figure"):
             yield argument.strip()
         is_directive = block.type == "colon_fence" or (block.type == "fence" and name.startswith("{"))
-        if is_directive and not name.startswith(LISTINGS):
+        if is_directive and name.startswith(LISTINGS):
+            yield from parse("\n".join(re.findall(r"(?m)^:?caption:(.*)", block.content)))
+        elif is_directive:
             yield from parse(argument)
             yield from parse(block.content)
+        elif block.type == "html_block" and ADMONITION.match(block.content):
+            yield from parse(re.sub(r"(?m)</?(?:div|p)\b[^>]*>|^[ \t]+", "", block.content))
 
 
 @cache

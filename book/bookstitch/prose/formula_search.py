@@ -3,8 +3,8 @@ r"""Finds the formulas in a cell of Markdown, by JupyterLab's rules.
 A formula stands between `$`, `$$`, `\\(`, `\\[` or `\begin{name}` and the matching end, outside code and within one paragraph. An
 end inside braces does not count.
 
-Two rules keep what MyST reads rightly and Jupyter garbles. A formula that has its lines to itself may contain blank lines, and the
-dollars of prices do not pair across the cells of a table or the items of a list.
+Three rules keep what MyST reads rightly and Jupyter garbles. A formula that has its lines to itself may contain blank lines. The
+dollars of prices do not pair across the cells of a table or the items of a list. And a dollar before a quoted value is a price's.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ OPENING_OR_VERBATIM = re.compile(
     | <!-- .*? (?:-->|\Z)
     | <(?P<element>script|style|pre|code)\b .*? (?:</(?P=element)>|\Z)
     | (?:https?://|\]\() [^\s)>|]*
+    | \$ (?=\{{(?:eval|demo)\}}`)
     | (?P<opening> \$\$? | \\\\[(\[] | \\begin\{{[a-zA-Z]+\*?\}} )
     | \\[$`] | \\\\(?!\$)
     """,

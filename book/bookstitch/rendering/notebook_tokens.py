@@ -31,6 +31,7 @@ from bookstitch.stitching import outputs
 from bookstitch.stitching.build_state import LINES_PER_CELL, build_of, page_of, source_location
 from bookstitch.stitching.cell_selection import FOLLOWS_SOLUTION, BadRequest
 from bookstitch.stitching.outputs import TEXT
+from bookstitch.widgets.trees import widget_models
 
 JUPYTER_EXTENSIONS = {"amsmath", "dollarmath", "linkify", "strikethrough", "tasklist"}
 
@@ -127,25 +128,34 @@ class StoredValues(NotebookClientBase):  # type: ignore[misc]
     line = 0  # of the role or the directive that is being rendered
 
     def eval_variable(self, name: str) -> list[Any]:
-        data = self.data_of(name)
-        return [{"data": {TEXT: name} if data is None else mime_types.adapt(self.links.env, data)}]
+        result = self.result_of(name) or {"data": {TEXT: name}}
+        try:
+            data = outputs.rank_by_mime_type(
+                result["data"], mime_types.showable_types(self.links.env), widget_models(self.notebook)
+            )
+        except LookupError as error:
+            page_of(self.links.env).problems.append(f"{self.subject(name)}: {error}")
+            data = {TEXT: name}
+        return [{"data": mime_types.adapt(self.links.env, data), "metadata": dict(result.get("metadata", {}))}]
 
-    def data_of(self, expression: str) -> dict[str, Any] | None:
+    def subject(self, expression: str) -> str:
+        return f"{source_location(self.links.build.settings, self.links.document['source'], self.line)}: {{eval}}`{expression}`"
+
+    def result_of(self, expression: str) -> dict[str, Any] | None:
         cell = next((cell for cell in self.notebook.cells if cell.metadata.get(NUMBER) == self.line // LINES_PER_CELL), None)
         values = cell.metadata.get(VALUES, ()) if cell else ()
         result = next((value["result"] for value in values if value["expression"] == expression), None)
         if result is not None and "data" in result:
-            return dict(result["data"])
+            return dict(result)
         build = self.links.build
         notebook_result = build.results.get(self.links.demo.key)
         if notebook_result is not None and not build.has_run(notebook_result):
             return None
-        location = source_location(build.settings, self.links.document["source"], self.line)
-        subject = f"{location}: {{eval}}`{expression}`"
+        subject = self.subject(expression)
         if result is not None:
             problem = f"{subject} failed: {result.get('ename')}: {result.get('evalue')}"
         elif cell is None or expression not in [place.expression for place in places_in([cell])]:
-            problem = f"{subject} gets a value only where a Markdown cell or a caption spells it out; move it there"
+            problem = f"{subject} has no value in an included file, a substitution or an output; write it in a Markdown cell"
         elif cell.metadata.get(WITHHELD):
             problem = f"{subject} {FOLLOWS_SOLUTION}"
         else:

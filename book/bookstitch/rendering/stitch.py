@@ -19,6 +19,7 @@ from sphinx.transforms import SphinxTransform
 from bookstitch.notebooks.results import Result
 from bookstitch.privacy.public import public_notebook
 from bookstitch.problems import BookError
+from bookstitch.prose.expressions import results_in
 from bookstitch.rendering import editable_cells
 from bookstitch.rendering.boxes import render_cell, render_notebook
 from bookstitch.rendering.gallery import own_pages, render_card
@@ -114,7 +115,7 @@ class StitchDemos(SphinxTransform):
             with self.noting_faults(descendant):
                 if isinstance(descendant, Request) or (is_marker(descendant) and not is_output(descendant)):
                     raise BadRequest(NESTED_DEMO)
-        outputs = (output for cell in notebook.cells for output in cell.get("outputs", ()))
+        outputs = (output for cell in notebook.cells for output in (*cell.get("outputs", ()), *results_in(cell)))
         if any(WIDGET_VIEW in output.get("data", ()) for output in outputs):
             self.widgets |= widget_models(notebook)
         node.replace_self(rendered_node)

@@ -21,6 +21,7 @@ from bookstitch.notebooks.console import say
 from bookstitch.notebooks.discovery import Notebook
 from bookstitch.notebooks.results import IF_INTENDED, cell_name
 from bookstitch.problems import BookError
+from bookstitch.prose.expressions import results_in
 from bookstitch.stitching import ansi
 from bookstitch.stitching.translated_outputs import translated_output
 from bookstitch.widgets import trees, widget_drawing
@@ -199,8 +200,9 @@ class Preparation:
 
 
 def glued_widget_ids(notebook: Any) -> set[str]:
-    """Return the widgets that the text may show with `glue`."""
+    """Return the widgets that the text may show with `glue` or `eval`."""
     outputs = [output for cell in notebook.cells for output in cell.get("outputs", ()) if "scrapbook" in output.get("metadata", ())]
+    outputs += [result for cell in notebook.cells for result in results_in(cell)]
     views = [value for output in outputs for mime_type, value in output.get("data", {}).items() if mime_type.endswith(WIDGET_VIEW)]
     return {view.get("model_id") for view in views}
 
