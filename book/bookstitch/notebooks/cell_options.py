@@ -1,6 +1,7 @@
 """Options in the comments that open a code cell, as MyST and Quarto write them: `#| tags: [hide-input]`.
 
-`tags` are added to the cell's tags. `caption` makes its output a figure, and `label` names it. Any other line stays a comment.
+`tags` are added to the cell's tags. `caption` or `fig-cap` makes its output a figure, and `tbl-cap` a table. `label` names the
+output, and `fig-alt` describes it. Any other line stays a comment.
 """
 
 from __future__ import annotations
@@ -8,10 +9,10 @@ from __future__ import annotations
 import re
 from typing import Any
 
-OPTIONS = "bookstitch_options"  # in a cell's metadata: its caption and its label
 NUMBER = "bookstitch_number"  # in a cell's metadata: its position in the source, from 1; an added cell has none
+OPTIONS = "bookstitch_options"  # in a cell's metadata: its `caption`, `label` and `fig-alt`, and `tbl-cap` if that gave the caption
 OPTION_BLOCK = re.compile(r"\s*(?:# ?\|.*\n?)+")
-OPTION = re.compile(r"^# ?\| ?(tags|caption|fig-cap|label):(.*\n?(?:# ?\|(?:  | ?- ).*\n?)*)", re.MULTILINE)
+OPTION = re.compile(r"^# ?\| ?(tags|caption|fig-cap|tbl-cap|fig-alt|label):(.*\n?(?:# ?\|(?:  | ?- ).*\n?)*)", re.MULTILINE)
 
 
 def take_options(cell: dict[str, Any]) -> None:
@@ -32,7 +33,10 @@ def take_options(cell: dict[str, Any]) -> None:
             metadata["tags"] = list(dict.fromkeys([*metadata.get("tags", []), *tags]))
         else:
             text = value if isinstance(value, str) else raw_value.strip()
-            metadata.setdefault(OPTIONS, {})["label" if name == "label" else "caption"] = text
+            options = metadata.setdefault(OPTIONS, {})
+            options["caption" if name.endswith("-cap") else name] = text
+            if name == "tbl-cap":
+                options[name] = text
     other_comments = OPTION.sub("", option_block[0])
     code = cell["source"][option_block.end() :]
     cell["source"] = (other_comments + code).lstrip("\n")

@@ -21,10 +21,12 @@ from bookstitch.privacy.public import public_notebook
 from bookstitch.problems import BookError
 from bookstitch.prose.expressions import results_in
 from bookstitch.rendering import editable_cells
+from bookstitch.rendering.alt_text import TAKES_CAPTION
 from bookstitch.rendering.boxes import render_cell, render_notebook
 from bookstitch.rendering.gallery import own_pages, render_card
 from bookstitch.rendering.headings import is_titled_section, make_sections
 from bookstitch.rendering.links import ancestors, is_output
+from bookstitch.rendering.numbering import number_as_equation
 from bookstitch.stitching.build_state import build_of, page_of, source_location
 from bookstitch.stitching.cell_selection import NESTED_DEMO, BadRequest, keep_one_cell, look_up_result, misplaced_marker_error
 from bookstitch.stitching.markers import MARKER, MalformedMarker, check_text, numbers_in, parse_comment
@@ -132,6 +134,10 @@ class StitchDemos(SphinxTransform):
         rendered_node = render_cell(self.document, node, result.demo, notebook)
         for image in rendered_node.findall(nodes.image):
             image.attributes |= {key: options[key] for key in ("alt", "width") if key in options}
+            if "alt" in options:
+                image[TAKES_CAPTION] = False
+        if self.build.has_run(result) and options.get("name", "").startswith("eq-") and "caption" not in options:
+            number_as_equation(self.document, rendered_node, options["name"])
         return rendered_node
 
     def location_of(self, node: nodes.Element) -> str:

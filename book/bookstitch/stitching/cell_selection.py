@@ -121,7 +121,7 @@ def cut_cell(cells: list[Any], options: Mapping[str, Any], *, is_executed: bool)
     cell.metadata.tags = tags
     cell.metadata["mystnb"] = {**cell.metadata.get("mystnb", {}), "remove_code_source": False, "remove_code_outputs": False}
     cell.metadata["mystnb"].pop("figure", None)  # its name would be defined twice
-    cell.metadata.pop(CELL_OPTIONS, None)
+    cell.metadata[CELL_OPTIONS] = {"fig-alt": cell.metadata.get(CELL_OPTIONS, {}).get("fig-alt", "")}  # the page gives the others
     cell.metadata[IS_EXCERPT] = True
     if cell.cell_type != "code" or shown_parts == "code" or not is_executed:
         return cell

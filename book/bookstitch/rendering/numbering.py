@@ -1,0 +1,76 @@
+"""Gives tables and equations their numbers, where Sphinx would give none or two.
+
+As in Quarto, the label `tbl-…` or `eq-…` makes an output a table or an equation. Its content does not decide, since a styled table
+may be meant as a figure.
+"""
+
+from __future__ import annotations
+
+import re
+
+from docutils import nodes
+from sphinx.application import Sphinx
+from sphinx.config import Config
+from sphinx.util.logging import getLogger
+
+from bookstitch.rendering.links import ancestors
+
+OUTER_ENVIRONMENT = re.compile(r"\s*\\begin\{((?:equation|align|alignat|eqnarray|gather|multline)\*?)\}.*\\end\{\1\}\s*", re.DOTALL)
+OWN_TAG = re.compile(r"\\tag\b")
+INNER_ENVIRONMENTS = {"align": "aligned", "alignat": "alignedat", "eqnarray": "aligned"}  # the others become `gathered`
+
+
+class TableFigure(nodes.figure):
+    """A figure that Sphinx counts among the tables. A `table` node cannot hold an output."""
+
+
+def number_as_table(figure: nodes.Element) -> None:
+    figure.__class__ = TableFigure  # a new node would have to replace this one in the document's lists of targets
+    figure["classes"].append("bookstitch-table")
+
+
+def number_as_equation(document: nodes.document, output_box: nodes.Element, label: str) -> None:
+    """Give the label and a number to the formula among a cell's outputs, if there is exactly one."""
+    formulas = list(filter(is_shown, output_box.findall(nodes.math_block)))
+    if len(formulas) != 1:  # no warning, since the label may only name the cell; Sphinx warns of a reference to it
+        message = "bookstitch: %s gets no number, since its cell shows %d displayed formulas instead of one"
+        getLogger(__name__).info(message, label, len(formulas), location=output_box)
+        return
+    [formula] = formulas
+    env = document.settings.env
+    equations = env.get_domain("math")
+    equations.note_equation(env.docname, label, location=output_box)
+    formula.attributes |= {"label": label, "number": equations.get_equation_number_for(label), "docname": env.docname}
+    formula.attributes |= {"nowrap": False, "no-wrap": False, "classes": []}  # Sphinx numbers only a formula that it wraps
+    formula[:] = [nodes.Text(as_inner_environment(formula.astext()))]
+    formula["ids"].insert(0, nodes.make_id(f"equation-{label}"))
+    document.set_id(formula)
+
+
+def is_shown(node: nodes.Element) -> bool:
+    """Whether a node is in the first form of its output, which is the one that a page shows."""
+    return all(form is form.parent[0] for form in ancestors(node) if "mime_type" in form)
+
+
+def as_inner_environment(tex: str) -> str:
+    """Return a formula with `aligned` for `align`, and so on. MathJax refuses an outer environment inside another."""
+    match = OUTER_ENVIRONMENT.fullmatch(tex)
+    return tex.replace(f"{{{match[1]}}}", f"{{{INNER_ENVIRONMENTS.get(match[1].rstrip('*'), 'gathered')}}}") if match else tex
+
+
+def on_resolved(app: Sphinx, doctree: nodes.document, _docname: str) -> None:
+    r"""Give a LaTeX environment one number, where both MyST and MathJax would number it.
+
+    MathJax's number stays, because `\eqref` shows that one. Nothing can refer to MyST's, whose label is drawn at random.
+    """
+    if getattr(app.builder, "math_renderer_name", None) != "mathjax":
+        return
+    for formula in doctree.findall(nodes.math_block):
+        if "amsmath" in formula["classes"] and (is_numbered_by_mathjax(app.config) or OWN_TAG.search(formula.astext())):
+            formula["number"] = None
+
+
+def is_numbered_by_mathjax(config: Config) -> bool:
+    """Whether the book has told MathJax to number equations."""
+    options = getattr(config, "mathjax4_config", None) or config.mathjax3_config or {}
+    return options.get("tex", {}).get("tags") in ("ams", "all")
