@@ -88,6 +88,7 @@ def write_lessons(course):
         markdown(f"# Formulas\n\n$${SUM} + 1001$$\n\n$${SUM} + 1002 \\tag{{1003}}$$\n\n$$\n{SUM} + 1004\n$$ (numbered)"),
         ran("expand()", displayed({"text/latex": f"$\\displaystyle {SUM} + 1005$"})),
         markdown(f"Inline, $\\left({SUM} + 1006\\right)$ cannot wrap."),
+        markdown(f"But ${SUM} + 1007$ can, and $f$, $V$ and $\\sqrt{{x}}$ are short."),
     )
     course.chapter(
         "week2/tabs",
@@ -177,7 +178,7 @@ def test_table_fits_between_the_books_own_margins(course):
 
 
 def test_pdf_has_the_end_of_each_long_formula(course):
-    assert set(re.findall(r"100\d", printed_text(course, "book.pdf", "week1/formulas"))) == set(map(str, range(1001, 1007)))
+    assert set(re.findall(r"100\d", printed_text(course, "book.pdf", "week1/formulas"))) == set(map(str, range(1001, 1008)))
 
 
 def test_pdf_has_a_lessons_frames_and_lists_no_folder(course):
@@ -240,3 +241,12 @@ def test_table_in_prose_scrolls_once_the_column_is_too_narrow(page):
     expect(page.locator("#prose")).to_have_attribute("tabindex", "0")
     page.set_viewport_size({"width": 1280, "height": 800})
     expect(page.locator("#prose")).to_have_css("display", "table")
+
+
+def test_inline_formula_wraps_on_a_phone_and_scrolls_only_if_it_cannot(page):
+    page.set_viewport_size({"width": 390, "height": 800})
+    page.goto("week1/formulas.html")
+    formulas = page.locator("article p > span.math")
+    expect(formulas.locator("mjx-math")).to_have_count(5)
+    assert formulas.evaluate_all("spans => spans.map(span => span.scrollWidth > span.clientWidth)") == [True, *[False] * 4]
+    expect(formulas.first).to_have_css("overflow-x", "auto")
