@@ -13,7 +13,7 @@ pytest.importorskip("pypdf", reason="the extra `publish` is not installed")
 from bookmaker import REPOSITORY
 from bookstitch.problems import BookError
 from bookstitch.publishing import pdf
-from bookstitch.publishing.contents import Page, choose_pages, number_pages
+from bookstitch.publishing.contents import Page, choose_pages
 from bookstitch.publishing.printed_solutions import take_solutions
 from bookstitch.quiz import quiz
 from bookstitch.sphinx_engine import commands
@@ -45,9 +45,9 @@ roots
 """
 PAGES = [
     Page("index", "Plants", "", 0),
-    Page("moss", "Moss", "Week 1", 1, parents=("index",)),
-    Page("trees", "Trees", "Week 2", 1, parents=("index",)),
-    Page("roots", "Roots", "Below", 2, parents=("index", "trees")),
+    Page("moss", "Moss", "Week 1", 1, "1", parents=("index",)),
+    Page("trees", "Trees", "Week 2", 1, "2", parents=("index",)),
+    Page("roots", "Roots", "Below", 2, "2.1", parents=("index", "trees")),
 ]
 
 
@@ -74,12 +74,7 @@ def sheets(path: Path) -> list[str]:
     ],
 )
 def test_handout_keeps_the_order_and_the_numbers_of_the_whole_book(parts: list[str], headings: list[str]) -> None:
-    assert [page.heading for page in choose_pages(number_pages(PAGES), parts)] == headings
-
-
-def test_chapters_with_numbers_in_their_titles_get_no_others() -> None:
-    pages = [*PAGES, Page("ferns", "Week 3: ferns", "", 1)]
-    assert number_pages(pages) == pages
+    assert [page.heading for page in choose_pages(PAGES, parts)] == headings
 
 
 def test_key_of_a_cell_s_quiz_goes_to_the_back_under_its_question() -> None:

@@ -26,7 +26,6 @@ from bookstitch.notebooks.discovery import discover
 from bookstitch.problems import BookError
 from bookstitch.publishing import github_pages, notebook_links, pdf, versions
 from bookstitch.sphinx_engine import commands
-from bookstitch.stitching.outputs import PLOTLY
 from packaging.requirements import Requirement
 from sphinx.cmd.build import build_main
 from sphinxbook import Project, new_project
@@ -240,10 +239,9 @@ def test_unworkable_options_are_refused_before_anything_runs(mine: Project, opti
 @pytest.mark.browser
 def test_a_pdf_in_any_theme_keeps_text_as_text_and_numbers_pages_with_odd_names(mine: Project) -> None:
     reader = pytest.importorskip("pypdf", reason="the extra `publish` is not installed").PdfReader
-    pytest.importorskip("plotly", reason="the package plotly is not installed")
     if not pdf.chromium():
         pytest.skip("there is no Chromium on this machine (Debian: apt-get install chromium)")
-    mine.saved("01-a", markdown("# A"), ran("plot", displayed({PLOTLY: {"data": []}})))
+    mine.saved("01-a", markdown("# A"), ran("plot", displayed({"text/html": '<div data-root-id="p1"></div>'})))
     mine.page("index", "# First\n\n[Onwards](<über uns.md>)\n\n```{toctree}\nüber uns\n```\n")
     mine.page("über uns", f"# `<i>` & co\n\n{marker(1)}")
     mine.configure(pdf="book.pdf", subtitle="<b>bold</b>")

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import difflib
-import re
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from sphinx import addnodes
 from sphinx.environment import BuildEnvironment
+from sphinx.locale import _
 
-NUMBERED_TITLE = re.compile(r"(\w+ )?\d")  # such as "3. Trees" or "Week 3"
+INDEX = "genindex"  # the page into which Sphinx writes the index, whether or not the book has a file of that name
 
 
 @dataclass(frozen=True)
@@ -35,26 +35,14 @@ def contents(env: BuildEnvironment) -> list[Page]:
         yield Page(page_name, env.titles[page_name].astext(), part, len(parent_names), dotted_number, parent_names)
         for toctree in env.tocs[page_name].findall(addnodes.toctree):
             for child_name in toctree["includefiles"]:
-                # Sphinx only warns of a missing page or a cycle.
-                if child_name in env.tocs and child_name not in (*parent_names, page_name):
-                    yield from walk(child_name, toctree.get("caption") or part, (*parent_names, page_name))
+                child_part = toctree.get("caption") or part
+                parents = (*parent_names, page_name)
+                if child_name == INDEX and env.config.html_use_index:
+                    yield Page(INDEX, str(_("Index")), child_part, len(parents), parents=parents)
+                elif child_name in env.tocs and child_name not in parents:  # Sphinx only warns of a missing page or a cycle
+                    yield from walk(child_name, child_part, parents)
 
     return list(walk(env.config.root_doc, "", ()))
-
-
-def number_pages(pages: list[Page]) -> list[Page]:
-    """Number the chapters and their pages, unless the book has numbers of its own."""
-    has_own_numbers = any(page.number or (page.depth == 1 and NUMBERED_TITLE.match(page.title)) for page in pages)
-    if has_own_numbers:
-        return pages
-    numbered_pages = []
-    counters: list[int] = []  # one for each depth, from the chapter down
-    for page in pages:
-        if page.depth:
-            counters = [*counters, 0][: page.depth]
-            counters[-1] += 1
-        numbered_pages.append(replace(page, number=".".join(map(str, counters))))
-    return numbered_pages
 
 
 def choose_pages(pages: list[Page], parts: Collection[str]) -> list[Page]:

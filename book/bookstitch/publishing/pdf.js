@@ -1,6 +1,12 @@
 // Gets the joined document ready to print (see pdf.py). Returns null if it has formulas and no MathJax, and otherwise those that fail.
 async ([pageNumbers, columnPx]) => {
   for (const place of document.querySelectorAll(".page-number")) place.textContent = pageNumbers[place.dataset.anchor] ?? "";
+  // In the index, a term's page numbers ascend, and each stands once. The draft keeps all links, since they make the numbers known.
+  for (const list of Object.keys(pageNumbers).length ? document.querySelectorAll(".index-numbers") : []) {
+    const linksByNumber = Map.groupBy(list.children, (link) => Number(link.textContent));
+    const numbers = [...linksByNumber.keys()].filter(Boolean).sort((a, b) => a - b);
+    list.replaceChildren(...numbers.map((number) => linksByNumber.get(number)[0]));   // Sphinx puts a main entry first
+  }
   await window.MathJax?.startup?.promise;
   const canTypeset = Boolean(window.MathJax?.typesetPromise);
   const failures = [];

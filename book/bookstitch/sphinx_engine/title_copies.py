@@ -12,8 +12,10 @@ from typing import Any
 import sphinx
 from docutils import nodes
 from sphinx import addnodes
+from sphinx.locale import _
 from sphinx.util.nodes import clean_astext
 
+from bookstitch.publishing.contents import INDEX
 from bookstitch.stitching.build_state import build_of
 
 LINK_TAG_OR_ID = re.compile(r"""</?a\b[^<>]*>|\sid\s*=\s*(?:"[^"]*"|'[^']*'|[^\s"'>]+)""", re.IGNORECASE)
@@ -54,7 +56,9 @@ def on_page(app: Any, docname: str, _template: str, context: dict[str, Any], _do
     menu_titles = build_of(app.env).menu_titles
     _parent_page, previous_page, next_page = app.builder.relations.get(docname, (None, None, None))
     for named_page, variables in ((docname, context), (previous_page, context.get("prev")), (next_page, context.get("next"))):
-        if variables and named_page in menu_titles:
+        if variables and named_page == INDEX:  # the menu gives it no number, even in a numbered part
+            variables["title"] = html.escape(menu_titles.get(INDEX) or str(_("Index")))
+        elif variables and named_page in menu_titles:
             title = app.env.titles[named_page].copy()  # without its text, but with the chapter's number
             title += nodes.Text(menu_titles[named_page])
             variables["title"] = app.builder.render_partial(title)["title"]
