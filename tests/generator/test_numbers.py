@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import re
+import subprocess
+import sys
+
 import pytest
 from bookmaker import displayed, markdown, marker, ran
 from bs4 import BeautifulSoup
@@ -62,6 +66,35 @@ def test_numbered_environment_becomes_one_that_mathjax_allows_inside_another(tmp
 def test_author_is_told_why_a_label_numbers_no_formula(tmp_path, outputs, capsys):
     assert not built(tmp_path, marker(1), ran("#| label: eq-a\nx", *outputs)).select(".eqno")
     assert "eq-a gets no number" in capsys.readouterr().out
+
+
+def test_formula_keeps_a_tag_or_a_label_of_its_own(tmp_path):
+    tagged = ran("#| label: eq-a\nx", displayed({"text/latex": r"\begin{equation}a=b\tag{7}\end{equation}"}))
+    labelled = ran("#| label: eq-b\nx", displayed({"text/markdown": "$$c=d$$ (own)"}))
+    page = built(tmp_path, marker(1) + "See {eq}`own`.", tagged, labelled)
+    assert r"\begin{equation}a=b\tag{7}" in page.text
+    assert last_paragraph(page) == "See (1)."
+
+
+@pytest.mark.parametrize(("label", "caption"), [("fig-a", "Fig. 1 Plot."), ("tbl-a", "Table 1 Data.")])
+def test_label_chooses_between_two_captions(tmp_path, label, caption):
+    page = built(tmp_path, marker(1), ran(f"#| label: {label}\n#| fig-cap: Plot.\n#| tbl-cap: Data.\nboth()", PLOT, TABLE))
+    assert words(str(page.figcaption)).startswith(caption)
+
+
+def test_fig_alt_may_be_a_list(tmp_path):
+    page = built(tmp_path, marker(1), ran("#| fig-alt:\n#|   - A dot.\n#|   - A disc.\nplot()", PLOT))
+    assert page.img["alt"] == "A dot. A disc."
+
+
+@pytest.mark.slow
+def test_latex_counts_a_computed_table_among_the_tables(tmp_path):
+    project = new_project(tmp_path)
+    project.saved("01-a", markdown("# A"), ran("#| tbl-cap: Errors.\nframe", displayed({"text/plain": "4"})))
+    project.page("index", f"# Page\n\n{marker(1)}")
+    subprocess.run([sys.executable, "-m", "sphinx", "-b", "latex", ".", "_build/latex"], cwd=project.root, check=True)
+    [tex] = (project.root / "_build/latex").glob("*.tex")
+    assert re.findall(r"\\(?:begin|end)\{(figure|table)\}", tex.read_text("utf8")) == ["table", "table"]
 
 
 def test_fig_alt_describes_a_plot_wherever_it_is_shown_unless_the_page_does(tmp_path):

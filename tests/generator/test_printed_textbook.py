@@ -92,6 +92,15 @@ def test_index_has_each_page_number_once_and_in_order(textbook):
     assert entries in text_of(index).replace(" ,", ",")
 
 
+def test_split_index_is_printed_whole(tmp_path):
+    project = new_project(tmp_path)
+    project.page("index", "# Book\n\nA {index}`root`.\n\n```{toctree}\ngenindex\n```\n")
+    project.configure(pdf="book.pdf")
+    project.append("conf.py", "html_split_index = True")
+    project.built()
+    assert "root, 3" in text_of(sheets_of(project, "book.pdf")[-1]).replace(" ,", ",")
+
+
 def test_index_of_a_handout_has_only_the_terms_of_its_pages(textbook):
     index = text_of(sheets_of(textbook, "notes.pdf")[2])
     assert "Index R Z root, 4 zero" in index.replace(" ,", ",")

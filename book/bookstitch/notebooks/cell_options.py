@@ -31,15 +31,23 @@ def take_options(cell: dict[str, Any]) -> None:
             if not all(isinstance(tag, str) and re.fullmatch(r"[^\s,\[\]]+", tag) for tag in tags):
                 raise ValueError(f"`#| tags:` takes a list such as [hide-input, plot], not {raw_value.strip()!r}")
             metadata["tags"] = list(dict.fromkeys([*metadata.get("tags", []), *tags]))
+        elif name == "fig-alt" and isinstance(value, list):  # Quarto's form for a cell with several plots
+            metadata.setdefault(OPTIONS, {})[name] = " ".join(map(str, value))
         else:
             text = value if isinstance(value, str) else raw_value.strip()
-            options = metadata.setdefault(OPTIONS, {})
-            options["caption" if name.endswith("-cap") else name] = text
-            if name == "tbl-cap":
-                options[name] = text
+            metadata.setdefault(OPTIONS, {})["caption" if name == "fig-cap" else name] = text
+    choose_caption(metadata.get(OPTIONS, {}))
     other_comments = OPTION.sub("", option_block[0])
     code = cell["source"][option_block.end() :]
     cell["source"] = (other_comments + code).lstrip("\n")
+
+
+def choose_caption(options: dict[str, str]) -> None:
+    """A cell with the captions of both a figure and a table is a figure, unless its label says otherwise."""
+    if "caption" in options and not options.get("label", "").startswith("tbl-"):
+        options.pop("tbl-cap", None)
+    if "tbl-cap" in options:
+        options["caption"] = options["tbl-cap"]
 
 
 def parse_value(raw_value: str) -> str | list[Any]:

@@ -7,6 +7,7 @@ may be meant as a figure.
 from __future__ import annotations
 
 import re
+from typing import Any
 
 from docutils import nodes
 from sphinx.application import Sphinx
@@ -24,6 +25,16 @@ class TableFigure(nodes.figure):
     """A figure that Sphinx counts among the tables. A `table` node cannot hold an output."""
 
 
+def visit_in_latex(writer: Any, figure: TableFigure) -> None:
+    writer.visit_figure(figure)
+    writer.body[-3:] = [text.replace(r"\begin{figure}", r"\begin{table}") for text in writer.body[-3:]]
+    writer.context[-1] = writer.context[-1].replace(r"\end{figure}", r"\end{table}")
+
+
+def depart_in_latex(writer: Any, figure: TableFigure) -> None:
+    writer.depart_figure(figure)
+
+
 def number_as_table(figure: nodes.Element) -> None:
     figure.__class__ = TableFigure  # a new node would have to replace this one in the document's lists of targets
     figure["classes"].append("bookstitch-table")
@@ -37,6 +48,9 @@ def number_as_equation(document: nodes.document, output_box: nodes.Element, labe
         getLogger(__name__).info(message, label, len(formulas), location=output_box)
         return
     [formula] = formulas
+    if OWN_TAG.search(formula.astext()) or (formula.get("label") and "amsmath" not in formula["classes"]):
+        getLogger(__name__).info("bookstitch: %s gets no number, since its formula has one", label, location=output_box)
+        return
     env = document.settings.env
     equations = env.get_domain("math")
     equations.note_equation(env.docname, label, location=output_box)
