@@ -94,7 +94,8 @@ def test_every_term_that_is_used_is_defined_and_every_defined_one_is_used() -> N
     glossary = (ROOT / "book/chapters/glossary.md").read_text("utf8")
     terms = re.findall(r"^(\w[\w -]*)\n  \S", glossary, re.MULTILINE)
     assert terms == sorted(terms, key=str.lower)
-    roles = re.findall(r"\{term\}`([^`]+)`", "".join(chapter.read_text("utf8") for chapter in CHAPTERS))
+    lessons = [chapter for chapter in CHAPTERS if chapter.stem != "textbook"]  # its examples have a glossary of their own
+    roles = re.findall(r"\{term\}`([^`]+)`", "".join(chapter.read_text("utf8") for chapter in lessons))
     linked = {" ".join(re.sub(r".*<(.+)>", r"\1", role, flags=re.DOTALL).split()).lower() for role in roles}
     assert linked <= {term.lower() for term in terms}
     text = re.sub(r"[\s_]+", " ", "".join(chapter.read_text("utf8") for chapter in CHAPTERS if chapter.stem != "glossary")).lower()

@@ -22,6 +22,7 @@ SOLUTION = "### BEGIN SOLUTION\nanswer = 6000 + 17\n### END SOLUTION\nanswer"
         "[^note]: One.\n\n    Two {eval}`x`.",
         "Term\n: One.\n\n    Two {eval}`x`.",
         "| a |\n|---|\n| {eval}`x` |",
+        "| a | b |\n|---|---|\n| $P(A|B)$ | {eval}`x` |",
         "```{note}\nA {eval}`x`.\n```",
         "::::{admonition} A {eval}`x`\n::::",
         ":::tip\nA {eval}`x`.\n:::",
@@ -87,9 +88,15 @@ def test_eval_shows_pictures_tables_markdown_and_prices(course):
     setup = "import pandas, matplotlib.figure, IPython.display as d\nplot = matplotlib.figure.Figure((1, 1))\n%matplotlib inline"
     blocks = ":::{eval:figure} plot\nA plot.\n:::\n\n:::{eval} pandas.DataFrame([1])\n:::"
     sentence = "Tea costs ${eval}`3` and coffee ${eval}`4`, {eval}`d.Markdown('**each**')`."
-    course.chapter("page", markdown("# Page"), code(setup + "\nplot.add_subplot();"), markdown(f"{blocks}\n\n{sentence}"))
+    course.chapter(
+        "page",
+        markdown("# Page"),
+        code(f"#| fig-alt: Of {{eval}}`2 + 5`.\n{setup}\nplot.add_subplot()\nplot"),
+        markdown(f"{blocks}\n\n{sentence}"),
+    )
     course.build("-W")
     assert course.body("page").select("figure img")
+    assert course.body("page").select_one(".cell_output img")["alt"] == "Of 7."
     assert course.body("page").select("table")
     assert "Tea costs $3 and coffee $4, each." in course.texts("page", "p")
 
@@ -157,6 +164,23 @@ def test_eval_on_a_page_without_code_names_the_role_to_use(course):
     assert "page.md:3: {eval} has a value only in a notebook" in refusal(course)
 
 
+def test_value_in_a_formula_is_refused(course):
+    course.chapter("page", markdown("# Page"), markdown("So $x = {demo}`1#mean`$."))
+    with_values(course)
+    assert "page.ipynb: cell 2: a formula cannot quote a value" in refusal(course)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("role", ["{eval}`mean`", "{demo}`page#mean`"])
+def test_notebook_that_fails_leaves_no_sentence_without_its_value(tmp_path, role):
+    course = Course(tmp_path)
+    course.page("README", "# Course")
+    cell = ran("#| label: mean\nmean = 1 / 0\nmean", displayed({"text/plain": "6"}))
+    course.chapter("page", markdown("# Page"), cell, markdown(f"It is {role}."))
+    course.command("init", "--run")
+    assert "page.ipynb could not run: cell 2: ZeroDivisionError" in refusal(course)
+
+
 def with_values(course, mean="3.5"):
     course.saved(
         "01-dice",
@@ -183,7 +207,7 @@ def test_demo_role_quotes_text_and_formulas_in_headings_too_and_follows_an_edit(
 @pytest.mark.parametrize(
     ("target", "reason"),
     [
-        ("1#maen", "there is no cell 'maen'"),
+        ("1#maen", "its labels are mean, name"),
         ("2#mean", "unknown demo number 2"),
         ("mean", "write a notebook's number or path"),
         ("1#table", "neither one line of text nor a formula"),

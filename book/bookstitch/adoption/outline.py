@@ -109,7 +109,7 @@ class Outline:
         return path in self.entries_by_folder and path not in self.notebook_folders and not is_numbered(path.name)
 
     def in_order(self, folder: Path, paths: list[Path]) -> list[Path]:
-        paths = sorted(paths, key=lambda path: (self.is_supplement(path), sort_key(self.name(path))))
+        paths = sorted(paths, key=lambda path: (path.stem == "genindex", self.is_supplement(path), sort_key(self.name(path))))
         index_pages = [path for path in paths if path in self.text_by_index_page]
         lessons = [path for path in paths if path not in self.text_by_index_page]
         numbered_lessons = [path for path in lessons if is_numbered(self.name(path))]

@@ -18,7 +18,7 @@ from bookstitch.privacy.public import public_notebook
 from bookstitch.rendering.mime_types import inline_node
 from bookstitch.stitching import ansi
 from bookstitch.stitching.build_state import build_of, page_of, source_location
-from bookstitch.stitching.cell_selection import FOLLOWS_SOLUTION, BadRequest, find_cell, look_up_result
+from bookstitch.stitching.cell_selection import FOLLOWS_SOLUTION, BadRequest, could_not_run, find_cell, look_up_result
 from bookstitch.stitching.outputs import TEXT, visible_outputs
 
 
@@ -48,8 +48,10 @@ class Quote(SphinxRole):
             raise BadRequest(f"the value {FOLLOWS_SOLUTION}")
         cell.metadata.tags.append("remove-stderr")
         outputs = visible_outputs(cell) if cell.cell_type == "code" else []
-        if not outputs and not build.has_run(result):
+        if not outputs and build.is_still_to_run(result):
             return nodes.literal("", selector)
+        if result.fallback_cause and not build.is_still_to_run(result):  # an output that was saved may not fit the code
+            raise BadRequest(f"cell {selector} {could_not_run(settings, result)}")
         if not outputs or outputs[-1].output_type == "error":
             raise BadRequest(f"cell {selector} shows no value; end it with an expression")
         output = outputs[-1]

@@ -22,7 +22,7 @@ class Place(NamedTuple):
 
 
 def places_by_cell(cells: list[Any]) -> Iterator[tuple[Any, list[Place]]]:
-    """Yield each cell, with the expressions in its prose, or in the caption of its output."""
+    """Yield each cell, with the expressions in its prose, or in the caption or the alt text of its output."""
     code_cell_count = 0
     for cell in cells:
         prose = cell["source"] if cell["cell_type"] == "markdown" else ""
@@ -35,8 +35,8 @@ def places_by_cell(cells: list[Any]) -> Iterator[tuple[Any, list[Place]]]:
 def caption_of(metadata: Any) -> str:
     myst_nb_options = metadata.get("mystnb")
     figure_options = myst_nb_options.get("figure") if isinstance(myst_nb_options, dict) else None
-    captions = [options.get("caption") for options in (metadata.get(OPTIONS), figure_options) if isinstance(options, dict)]
-    return "\n\n".join(str(caption) for caption in captions if caption)
+    all_options = [options for options in (metadata.get(OPTIONS), figure_options) if isinstance(options, dict)]
+    return "\n\n".join(str(options[name]) for options in all_options for name in ("caption", "fig-alt") if name in options)
 
 
 def places_in(cells: list[Any]) -> list[Place]:

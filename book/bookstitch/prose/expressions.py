@@ -11,6 +11,7 @@ from functools import cache
 from typing import Any
 
 VALUES = "user_expressions"  # in a cell's metadata: a list of {"expression": …, "result": …}
+QUOTED_VALUE = re.compile(r"\{(?:eval|demo)\}`[^`]+`")
 ADMONITION = re.compile(r"\s*<div[^>]*admonition")  # MyST can read its content as Markdown
 LISTINGS = ("{code", "{sourcecode", "{raw", "{math")  # the directives whose content is not Markdown
 
@@ -39,7 +40,8 @@ def results_in(cell: Any) -> list[dict[str, Any]]:
 
 
 def parse(text: str) -> Iterator[str]:
-    for block in parser().parse(text):
+    # A bar divides a table's row, except in a formula of a notebook. So the rows are also read as paragraphs.
+    for block in [*parser().parse(text), *(parser(has_tables=False).parse(text) if "|" in text else ())]:
         roles = (token for token in block.children or () if token.type == "myst_role")
         yield from (role.content for role in roles if role.meta["name"] == "eval")
         name, _, argument = block.info.strip().partition("}")
@@ -56,11 +58,13 @@ def parse(text: str) -> Iterator[str]:
 
 
 @cache
-def parser() -> Any:
+def parser(*, has_tables: bool = True) -> Any:
     """It knows every syntax of MyST that indents or hides prose. A book that has not enabled one loses nothing by that."""
     from markdown_it import MarkdownIt
     from mdit_py_plugins import colon_fence, deflist, field_list, footnote, myst_blocks, myst_role
 
-    markdown = MarkdownIt().enable("table").use(myst_role.myst_role_plugin).use(myst_blocks.myst_block_plugin)
+    markdown = (
+        MarkdownIt().enable(["table"] if has_tables else []).use(myst_role.myst_role_plugin).use(myst_blocks.myst_block_plugin)
+    )
     markdown.use(colon_fence.colon_fence_plugin).use(deflist.deflist_plugin).use(field_list.fieldlist_plugin)
     return markdown.use(footnote.footnote_plugin).disable("footnote_tail")  # it drops a footnote to which another cell refers

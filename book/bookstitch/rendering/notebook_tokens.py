@@ -29,7 +29,7 @@ from bookstitch.rendering.links import Links
 from bookstitch.rendering.renderer import Renderer, can_highlight, markdown_parser
 from bookstitch.stitching import outputs
 from bookstitch.stitching.build_state import LINES_PER_CELL, build_of, page_of, source_location
-from bookstitch.stitching.cell_selection import FOLLOWS_SOLUTION, BadRequest
+from bookstitch.stitching.cell_selection import FOLLOWS_SOLUTION, BadRequest, could_not_run
 from bookstitch.stitching.outputs import TEXT
 from bookstitch.widgets.trees import widget_models
 
@@ -121,7 +121,7 @@ def with_own_options(document: nodes.document, config: Any, metadata: dict[str, 
 class StoredValues(NotebookClientBase):  # type: ignore[misc]
     """Answers MyST-NB's `eval` with the values of the cell that is being rendered. A value that is missing stops the build.
 
-    Only a notebook that has not run shows the expression instead, because the build reports that notebook already.
+    The expression stands in for its value in a draft, and, with a warning, in a course that shows saved outputs.
     """
 
     links: Links
@@ -149,13 +149,15 @@ class StoredValues(NotebookClientBase):  # type: ignore[misc]
             return dict(result)
         build = self.links.build
         notebook_result = build.results.get(self.links.demo.key)
-        if notebook_result is not None and not build.has_run(notebook_result):
+        if notebook_result is not None and build.is_still_to_run(notebook_result):
             return None
         subject = self.subject(expression)
         if result is not None:
             problem = f"{subject} failed: {result.get('ename')}: {result.get('evalue')}"
         elif cell is None or expression not in [place.expression for place in places_in([cell])]:
-            problem = f"{subject} has no value in an included file, a substitution or an output; write it in a Markdown cell"
+            problem = f"{subject} has no value in an include, a substitution, an output or a % line; write it in a Markdown cell"
+        elif notebook_result is not None and notebook_result.fallback_cause:
+            problem = f"{subject} {could_not_run(build.settings, notebook_result)}"
         elif cell.metadata.get(WITHHELD):
             problem = f"{subject} {FOLLOWS_SOLUTION}"
         else:

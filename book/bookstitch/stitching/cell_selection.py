@@ -42,6 +42,12 @@ class BadRequest(ValueError):
     """A page asks for something that the notebooks do not have."""
 
 
+def could_not_run(settings: Settings, result: Result) -> str:
+    """Say why a notebook that has failed gives no value to quote."""
+    cause = result.fallback_cause.partition("\n")[0].removeprefix("cause").strip()
+    return f"has no value, because {settings.name(result.demo.path)} could not run: {cause}"
+
+
 def misplaced_marker_error(container_name: str) -> BadRequest:
     """Return the error for a marker in a paragraph, a heading or a table."""
     return BadRequest(f"the demo marker is inside a {container_name}; write {VALID_MARKER} alone on its line")
@@ -87,7 +93,7 @@ def key_of_path(settings: Settings, results: Mapping[Key, Result], name: str, pa
             if key is not None and key in results and settings.name(results[key].demo.path) == candidate:
                 return key
     if not re.search("[./]", name):
-        raise BadRequest(f"the demo directive takes a notebook's number or path, not {name!r}")
+        raise BadRequest(f"the book has no notebook {name!r}; `demo` takes a notebook's number or path")
     return name
 
 
@@ -152,7 +158,9 @@ def find_cell(cells: list[Any], selector: str) -> Any:
     )
     if not matching_cells:
         tags = ", ".join(sorted({tag for cell in cells for tag in cell.metadata.tags})) or "none"
-        raise BadRequest(f"there is no cell {selector!r}; the notebook has cells 1 to {len(cells)}, and these tags: {tags}")
+        labels = ", ".join(filter(None, (cell.metadata.get(CELL_OPTIONS, {}).get("label") for cell in cells)))
+        names = f"these tags: {tags}" + (f"; its labels are {labels}" if labels else "")
+        raise BadRequest(f"there is no cell {selector!r}; the notebook has cells 1 to {len(cells)}, and {names}")
     if len(matching_cells) > 1:
         raise BadRequest(
             f"{selector!r} names more than one cell: {', '.join(str(cell.metadata[NUMBER]) for cell in matching_cells)}"
