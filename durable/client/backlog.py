@@ -1,4 +1,4 @@
-"""What has been recorded for an execution, and has not taken effect yet."""
+"""The requests and messages that are recorded for an execution, but have not taken effect yet."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _REQUEST_NAMES = {"terminate": "a termination", "purge_one": "a deletion"}
 
 
 class Receipt(enum.Enum):
-    """What has become of the message with some key. A message that was set aside leaves no receipt."""
+    """Whether a step has received the message with a given key. A message that was set aside leaves no receipt."""
 
     UNREAD = "unread"
     RECEIVED = "received"

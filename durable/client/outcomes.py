@@ -1,4 +1,4 @@
-"""Steers one execution for an operator, and finds out what came of it. The web UI and the commands make their answers from that.
+"""Steers one execution for an operator, and finds out the outcome, which the web UI and the commands then report.
 
 A handle's ``send`` or ``cancel`` returns once its request is recorded, which is all that a program needs. A person must also learn
 that her message was set aside, or that the parcel had left before her cancel. Such a refusal raises a `WorkflowError`.
@@ -33,7 +33,7 @@ class Outcome(enum.Enum):
     RECORDED = "recorded"
     """The request is durable, and waits for a worker, for the workflow's code, or for a step that receives it."""
     UNTRACED = "untraced"
-    """A message is durable, and its owner has not said what became of it."""
+    """A message is durable, and its owner has not said whether a step received it."""
     NEEDLESS = "needless"
     """Nothing was changed, because it had been done before."""
 

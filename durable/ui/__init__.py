@@ -18,7 +18,7 @@ module            what it knows
 `actions`         what the buttons of one execution do
 `answers`         the forms that send a message
 `bulk_retries`    how many failures are counted, and then retried
-`notices`         what came of a button
+`notices`         how an outcome is reported
 `markup`          how text becomes HTML, and the frame around every page
 `formatting`      how times, errors, values and waits are put into words
 `filters`         which executions a list shows

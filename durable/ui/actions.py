@@ -1,4 +1,4 @@
-"""What the buttons of one execution do. Each acts once, on the state that its page has shown: see `forms`."""
+"""Handles the buttons on an execution's page. Each acts once, on the state that the page has shown: see `forms`."""
 
 from __future__ import annotations
 

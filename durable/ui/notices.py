@@ -1,4 +1,4 @@
-"""The sentence at the top of a page that says what came of the last button.
+"""The sentence at the top of a page that reports the outcome of the last action.
 
 An address names its notice by a key, such as ``done=cancel``, so that a link cannot put words on the page.
 """

@@ -121,7 +121,7 @@ def with_own_options(document: nodes.document, config: Any, metadata: dict[str, 
 class StoredValues(NotebookClientBase):  # type: ignore[misc]
     """Answers MyST-NB's `eval` with the values of the cell that is being rendered. A value that is missing stops the build.
 
-    The expression stands in for its value in a draft, and, with a warning, in a course that shows saved outputs.
+    A draft shows the expression instead. So does a course that shows saved outputs, with a warning.
     """
 
     links: Links

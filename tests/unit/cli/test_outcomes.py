@@ -1,4 +1,4 @@
-"""On every store, a command says what came of it, and does no more than it was told."""
+"""On every store, a command reports its outcome, and does no more than it was told."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A form acts once, on the state that its page has shown, and the notice says what came of it."""
+"""A form acts once, on the state that its page has shown, and the notice reports the outcome."""
 
 import asyncio
 from contextlib import suppress
