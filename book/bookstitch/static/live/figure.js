@@ -1,0 +1,236 @@
+// Live figures. Python draws them and decides what can be done. This file keeps the clock, and puts the pictures into the page.
+/* global livePython */
+(() => {
+  if (!livePython) return;
+  const { ask, currentWorker, progress, make, translate } = livePython;
+  const figures = new Map();
+  const TICK_MS = 50, BEHIND_MS = 250;                 // between two pictures; the most that time jumps when Python is slow
+
+  // --- a picture is changed in place: surviving elements keep focus and transitions. Equal `data-key`s are the same element.
+  const key = (node) => node.nodeType === 1 ? node.getAttribute("data-key") : null;
+  function update(old, now) {
+    if (old.nodeType !== 1) { if (old.nodeValue !== now.nodeValue) old.nodeValue = now.nodeValue; return; }
+    for (const { name } of [...old.attributes]) if (!now.hasAttribute(name)) old.removeAttribute(name);
+    for (const { name, value } of now.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+    fill(old, now);
+  }
+  function fill(old, now) {
+    const wanted = new Set([...now.childNodes].map(key)), known = new Map();
+    for (const node of [...old.childNodes]) if (key(node)) { if (wanted.has(key(node))) known.set(key(node), node); else node.remove(); }
+    let place = old.firstChild;
+    for (const next of [...now.childNodes]) {
+      const same = key(next) ? known.get(key(next)) : place && !key(place) ? place : null;
+      if (same?.nodeName !== next.nodeName) { old.insertBefore(next, place); continue; }
+      if (same === place) place = place.nextSibling; else old.insertBefore(same, place);
+      update(same, next);
+    }
+    while (place) { const next = place.nextSibling; place.remove(); place = next; }
+  }
+
+  class Live {
+    constructor(box) {
+      this.box = box;
+      this.picture = box.querySelector(".live-picture");
+      this.said = box.querySelector(".live-said");
+      this.given = this.picture.dataset;               // figure, seed, run, size, paused
+      this.seed = +this.given.seed;
+      this.bar = make("div", { class: "live-bar" });
+      this.start = this.button("run", this.given.run, "", "primary");
+      this.note = make("small", { role: "status" }, translate("Loads Python into this page: {size}, once", { size: this.given.size }));
+      this.common = make("span", { class: "live-common" });   // the buttons of every figure, which wrap as one
+      this.goals = make("ul", { class: "live-goals" });
+      this.bar.append(this.start, this.common, this.note);
+      this.said.after(this.bar);
+      box.append(this.goals);
+      box.tabIndex = -1;
+      box.setAttribute("role", "group");
+      box.setAttribute("aria-label", box.querySelector(".live-title").textContent);
+      this.said.setAttribute("aria-live", "polite");
+      box.addEventListener("click", ({ target }) => {
+        const button = target.closest("button"), part = target.closest("[data-do]");
+        if (button) this.press(button.value); else if (part && this.shown) this.press(part.getAttribute("data-do"));
+      });
+      box.addEventListener("keydown", (event) => {
+        if (event.ctrlKey || event.metaKey || event.altKey) return;
+        const pressed = [...this.bar.querySelectorAll("button:enabled")].find((each) => each.ariaKeyShortcuts === event.key.toLowerCase());
+        if (!pressed) return;
+        event.preventDefault();
+        this.press(pressed.value);
+      });
+    }
+
+    // --- addresses: #two-shops?seed=1&do=1450k&at=7900&v=EDITION
+    link(rest) {                                       // a linked moment opens paused, so that the reader can study it
+      const given = new URLSearchParams(rest), number = (name) => Math.abs(parseInt(given.get(name))) || 0;
+      this.linked = { trail: given.get("do") ?? "", until: number("at"), seed: number("seed") || this.seed, edition: given.get("v") };
+      this.box.scrollIntoView({ block: "center" });
+      if (this.shown) return this.press("run");
+      this.start.firstChild.nodeValue = translate("Play what this link holds");
+      this.start.focus({ preventScroll: true });
+    }
+
+    address() {
+      const { trail, now } = this.shown;
+      const told = new URLSearchParams({ seed: this.seed, ...(trail && { do: trail }), at: now, v: this.edition });
+      return `${location.href.split("#")[0]}#${this.box.id}?${told}`;
+    }
+
+    // --- what can be pressed
+    button(what, label, key, look) {
+      const made = make("button", { type: "button", value: what, class: look }, label);
+      if (key) made.ariaKeyShortcuts = key;
+      if (key && look !== "quiet" && what !== "pause") made.append(make("kbd", { "aria-hidden": "true" }, key));
+      return made;
+    }
+
+    async press(what) {
+      this.say("");
+      switch (what) {
+        case "run": {
+          const link = this.linked;
+          this.linked = undefined;
+          return link ? this.open(link, true) : this.press("again");
+        }
+        case "again": return this.open({}, "paused" in this.given);
+        case "back": {                                 // undo the last action, and rewind to half a second before it
+          const actions = this.shown.trail.split("."), undone = parseInt(actions.pop());
+          const until = Math.max(undone - 500, parseInt(actions.at(-1)) || 0);
+          return this.open({ trail: actions.join("."), until }, this.paused || (!until && "paused" in this.given));
+        }
+        case "pause": this.paused = !this.paused; return this.controls();
+        case "next": this.paused = true; await this.tell({ op: "next" }); return this.controls();
+        case "link": return this.share();
+        default: this.paused &&= this.chooses(what); await this.tell({ op: "do", what }); return this.controls();
+      }
+    }
+
+    chooses(what) {                                    // whether an action only points at a part of the picture, by click or by key
+      const harms = this.shown.buttons.some((each) => each.do === what && each.look === "danger");
+      return !harms && !!this.picture.querySelector(`[data-do="${CSS.escape(what)}"]`);
+    }
+
+    async share() {
+      const address = this.address();
+      history.replaceState(null, "", address);
+      const copied = await navigator.clipboard?.writeText(address).then(() => true, () => false);
+      this.say(copied ? translate("Copied: the link holds what you see.") : translate("The address of this page holds what you see."));
+    }
+
+    controls() {                                       // buttons are kept, so that none loses the focus
+      const { buttons, over, trail, now } = this.shown, done = over && !buttons.some((each) => each.enabled);
+      const waits = this.paused && !now;               // time has not begun
+      const wanted = [
+        ...buttons.map((each) => [each.do, each.label, each.key, each.look, each.enabled]),
+        ["pause", waits ? translate("Start") : this.paused ? translate("Continue") : translate("Pause time"), "t", waits ? "primary" : "quiet", !over],
+        ["next", translate("Next event"), ".", "quiet", !over],
+        ["back", translate("Undo"), "z", "quiet", !!trail],
+        ["again", translate("Reset"), "r", done ? "primary" : "quiet", true],
+        ["link", translate("Link"), "", "quiet", true],
+      ];
+      const old = new Map([...this.bar.querySelectorAll("button")].map((each) => [each.value, each]));
+      for (const [what, label, key, look, enabled] of wanted) {
+        const made = old.get(what) ?? this.button(what, label, key, look);
+        old.delete(what);
+        if (!made.isConnected) { if (buttons.some((each) => each.do === what)) this.common.before(made); else this.common.append(made); }
+        made.firstChild.nodeValue = label;
+        made.className = look;
+        if (!enabled && made === document.activeElement) this.box.focus({ preventScroll: true });
+        made.disabled = !enabled;
+        made.hidden = over && !now && ["pause", "next"].includes(what);   // a figure without time needs no clock
+      }
+      for (const gone of old.values()) gone.remove();
+    }
+
+    say(words) { this.note.textContent = words; }
+
+    // --- Python
+    async open({ trail = "", until = 0, seed = this.seed, edition }, still = false) {
+      this.start.disabled = true;
+      try {
+        const opening = { op: "open", figure: this.given.figure, seed, trail, until };
+        await progress(this.bar, (words) => this.say(words), () => this.tell(opening));
+        const first = !this.clock;
+        this.seed = seed;
+        this.paused = still;
+        this.say(edition && edition !== this.edition ? translate("This link comes from another edition of the code, where it may have ended otherwise.") : "");
+        this.box.classList.add("live-on");
+        this.controls();
+        this.clock ??= setInterval(() => this.tick(), TICK_MS);
+        if (first) (this.bar.querySelector(".primary:enabled") ?? this.bar.querySelector("button:enabled")).focus({ preventScroll: true });
+        if (this.linked) this.press("run");            // followed while Python was loading
+      } catch (error) {
+        this.say(translate("This did not work: {error}", { error: error.message }));
+        this.start.disabled = false;
+        this.start.firstChild.nodeValue = this.given.run;
+      }
+    }
+
+    async tell(told) {
+      this.busy = (this.busy ?? 0) + 1;
+      try {
+        const { ok, edition } = await this.answer(told);
+        this.edition = edition;
+        this.show(ok);
+      } catch (error) {
+        if (told.op === "open") throw error;
+        this.paused = true;                            // the picture stays, and "Reset" begins anew
+        this.say(translate("It stopped: {error}", { error: error.message }));
+        this.controls();
+      } finally { this.busy -= 1; }
+    }
+
+    async answer(told) {                               // a new Python first replays the figure's trail
+      const { trail, now } = this.shown ?? {};
+      if (told.op !== "open" && this.python !== currentWorker()) {
+        await this.answer({ op: "open", figure: this.given.figure, seed: this.seed, trail, until: now });
+      }
+      try {
+        const answer = ask({ ...told, stage: this.box.id });
+        this.python = currentWorker();
+        return await answer;
+      } catch (error) {
+        if (error.ended) return this.answer(told);
+        throw error;
+      }
+    }
+
+    tick() {                                           // in real time, while the figure is visible
+      if (this.busy) return;                           // the next tick makes up for it
+      const now = performance.now(), past = Math.min(BEHIND_MS, now - (this.before ?? now));
+      this.before = now;
+      const { top, bottom } = this.box.getBoundingClientRect();
+      if (this.paused || this.shown.over || document.hidden || bottom < 0 || top > innerHeight) return;
+      this.tell({ op: "play", to: this.shown.now + Math.round(past) });
+    }
+
+    show(shown) {
+      const before = this.shown, look = (each) => JSON.stringify([each?.buttons, each?.over, !each?.trail]);
+      this.shown = shown;
+      const drawn = make("template", {});
+      drawn.innerHTML = shown.html;
+      fill(this.picture, drawn.content);
+      if (this.said.textContent !== shown.said) this.said.textContent = shown.said;
+      if (before && look(before) !== look(shown)) this.controls();
+      shown.goals.forEach(({ words, reached, why }, at) => {   // once reached, a goal stays so, whatever is played next
+        const line = this.goals.children[at] ?? this.goals.appendChild(make("li", {}, words));
+        if (!reached || line.className) return;
+        line.className = "reached";
+        line.append(make("em", {}, ` ${why}`));
+      });
+    }
+  }
+
+  // --- links in the text, and addresses, name a moment of a figure
+  function follow(hash) {
+    const [name, rest] = hash.slice(1).split("?"), live = figures.get(name);
+    if (live && rest) live.link(rest);
+    return live && rest;
+  }
+  for (const box of document.querySelectorAll(".live")) figures.set(box.id, new Live(box));
+  for (const word of document.querySelectorAll("a[data-play]")) {
+    word.hash = `${word.hash}?${word.dataset.play}`;
+    word.addEventListener("click", (event) => { if (!event.ctrlKey && !event.metaKey && follow(word.hash)) event.preventDefault(); });
+  }
+  addEventListener("hashchange", () => follow(location.hash));
+  follow(location.hash);
+})();
