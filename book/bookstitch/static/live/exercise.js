@@ -5,7 +5,7 @@
 /* global livePython, liveEditor */
 (() => {
   if (!livePython) return;                             // a page from a file: task, code and solution can be read
-  const { ask, end, watched, make, translate } = livePython, { Editor, button } = liveEditor;
+  const { ask, end, explain, watched, make, translate } = livePython, { Editor, button } = liveEditor;
 
   // As `with_code` in display.py. The parts are words, backticks, code, words, and so on.
   const withCode = (text) => text.split(/(?<!`)(`+)(?!`)(.+?)(?<!`)\1(?!`)/s).map((part, at) =>
@@ -62,8 +62,8 @@
         say(same ? "" : translate("The code has changed meanwhile. Check it again."));
         if (same) this.show(ok);
       } catch (error) {
-        say(error.ended ? translate("Stopped. The next check starts Python anew.") : translate("This did not work: {error}", { error: error.message }));
-        if (!error.ended) end();                       // code can break Python itself
+        say(error.ended ? translate("Stopped. The next check starts Python anew.") : explain(error));
+        if (!error.ended && !error.isDownload) end();  // code can break Python itself
       } finally {
         this.running = false;
         this.stop.hidden = true;

@@ -2,7 +2,7 @@
 /* global livePython */
 (() => {
   if (!livePython) return;
-  const { ask, currentWorker, progress, make, translate } = livePython;
+  const { ask, explain, currentWorker, progress, make, translate } = livePython;
   const figures = new Map();
   const TICK_MS = 50, BEHIND_MS = 250;                 // between two pictures; the most that time jumps when Python is slow
 
@@ -159,7 +159,7 @@
         if (first) (this.bar.querySelector(".primary:enabled") ?? this.bar.querySelector("button:enabled")).focus({ preventScroll: true });
         if (this.linked) this.press("run");            // followed while Python was loading
       } catch (error) {
-        this.say(translate("This did not work: {error}", { error: error.message }));
+        this.say(explain(error));
         this.start.disabled = false;
         this.start.firstChild.nodeValue = this.given.run;
       }
@@ -174,7 +174,7 @@
       } catch (error) {
         if (told.op === "open") throw error;
         this.paused = true;                            // the picture stays, and "Reset" begins anew
-        this.say(translate("It stopped: {error}", { error: error.message }));
+        this.say(error.isDownload ? error.message : translate("It stopped: {error}", { error: error.message }));
         this.controls();
       } finally { this.busy -= 1; }
     }
@@ -182,7 +182,9 @@
     async answer(told) {                               // a new Python first replays the figure's trail
       const { trail, now } = this.shown ?? {};
       if (told.op !== "open" && this.python !== currentWorker()) {
-        await this.answer({ op: "open", figure: this.given.figure, seed: this.seed, trail, until: now });
+        const opening = { op: "open", figure: this.given.figure, seed: this.seed, trail, until: now };
+        await progress(this.bar, (words) => this.say(words), () => this.answer(opening));
+        this.say("");
       }
       try {
         const answer = ask({ ...told, stage: this.box.id });
@@ -190,6 +192,7 @@
         return await answer;
       } catch (error) {
         if (error.ended) return this.answer(told);
+        if (error.isDownload) this.python = null;      // the figure may be half-way through a move
         throw error;
       }
     }
