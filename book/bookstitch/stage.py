@@ -148,6 +148,7 @@ class Stage:
             "now": self.now_ms,
             "trail": ".".join(self.trail),
             "over": self.over(),
+            "spent": self.now_ms >= TIME_MAX_MS or len(self.trail) >= ACTIONS_MAX,
             "buttons": [button._asdict() for button in figure.buttons()],
             "goals": [goal._asdict() for goal in figure.goals()],
         }

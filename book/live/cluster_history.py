@@ -46,7 +46,8 @@ class History:
         for name in NAMES:
             label = tag("b", name, class_=f"five-name five-{name[-1]}")
             track = tag("div", *self._bars(self.roles[order, name], "five-role"), *self._bars(self.steps[order, name], "five-step"))
-            lanes.append(tag("div", label, track, class_="five-lane" + " five-chosen" * (name == chosen), data_do=f"s{name[-1]}"))
+            look = "five-lane live-choice" + " five-chosen" * (name == chosen)
+            lanes.append(tag("div", label, track, class_=look, data_do=f"s{name[-1]}"))
         bank = tag("div", tag("b", "the bank"), tag("div", *self._charges(order)), class_="five-lane")
         seconds = range(0, int(self.cluster.now - self.zero_s + SHOWN_MIN_S), 2 if self._span_s() <= 15 else 10)
         shares = {second: self._share(self.zero_s + second) for second in seconds}
@@ -68,7 +69,9 @@ class History:
             width = self._share(end_s) - left
             if words and width > 0:
                 is_fault = look == "five-role" and words != "owner"
-                yield tag("span", words, class_=look + " five-fault" * is_fault, style=f"left:{left:.1%};width:{width:.1%}")
+                yield tag(
+                    "span", tag("b", words), class_=look + " five-fault" * is_fault, style=f"left:{left:.1%};width:{width:.1%}"
+                )
 
     def _charges(self, order: str) -> Iterator[Markup]:
         """An arrow for each request that has reached the bank, and what the bank did."""

@@ -70,6 +70,12 @@ def ancestors(node: nodes.Node) -> list[nodes.Node]:
     return [node.parent, *ancestors(node.parent)] if node.parent else []
 
 
+def takes_no_links(node: nodes.Node) -> bool:
+    """A tap on a quiz's answer must choose that answer."""
+    is_answers = isinstance(node, nodes.Element) and "quiz-answers" in node["classes"]
+    return is_answers or isinstance(node, nodes.reference | nodes.title | nodes.rubric)
+
+
 def link(app: Sphinx, page: str, name: str, content: nodes.Element) -> nodes.reference:
     entry = app.env.domaindata["py"]["objects"][name]
     made = make_refnode(app.builder, page, entry.docname, entry.node_id, content, name)
@@ -83,7 +89,7 @@ class LinkNames(SphinxPostTransform):
     def run(self, **_: Any) -> None:
         known = spellings(self.env)
         for node in list(self.document.findall(nodes.literal)):
-            if any(isinstance(each, nodes.reference | nodes.title | nodes.rubric) for each in ancestors(node)):
+            if any(map(takes_no_links, ancestors(node))):
                 continue
             if name := next((known[each] for each in candidates(node) if each in known), None):
                 node.parent.replace(node, link(self.app, self.env.docname, name, node.deepcopy()))

@@ -185,6 +185,7 @@ def test_a_reader_edits_runs_stops_and_resets_a_cell(browser: Any, course: Cours
 
         page.reload()
         assert cell.locator("textarea").input_value() == "is_prime(97)"
+        page.once("dialog", lambda dialog: dialog.accept())
         cell.get_by_role("button", name="Reset").click()
         assert cell.locator("textarea").input_value() == given
         assert built.is_visible()
@@ -388,7 +389,7 @@ def test_a_cell_has_its_earlier_cells_its_files_and_its_packages(browser: Any, c
             assert run(excerpt, "import tables\nprint('once')\ntables.plot()").split() == ["once", "'a", "picture'"]
             assert not [url for url in fetched if "optional" in url]
             run(excerpt, "import tqdm")
-            assert "DownloadError" in excerpt.get_by_role("status").inner_text()
+            assert excerpt.get_by_role("status").inner_text().startswith("tqdm could not be loaded.")
 
             page.goto(page.url.replace("sieve", "factors"))
             page.fill(".exercise textarea", "from primes import factors")

@@ -24,7 +24,7 @@
       this.stop = button(translate("Stop"), "danger", () => { this.check.focus(); end(); });
       this.note = make("small", { role: "status" }, translate("Loads Python into this page: {size}, once", { size }));
       const again = this.editors.filter((each) => !each.file).map((each) => each.again);
-      this.bar = make("div", { class: "live-bar" }, this.check, this.stop, ...again, this.note);
+      this.bar = make("div", { class: "live-bar" }, this.check, ...again, this.stop, this.note);   // "Stop" comes and goes, so it is last
       this.stop.hidden = true;
       this.said.setAttribute("role", "status");
       this.said.before(keys, this.bar);

@@ -27,6 +27,11 @@
     while (place) { const next = place.nextSibling; place.remove(); place = next; }
   }
 
+  function relabel({ firstChild: shown }, label) {     // "node-3" is not broken at its hyphen
+    if (shown.textContent === label) return;
+    shown.replaceChildren(...label.split(/(\w+-\d+)/).map((part, at) => at % 2 ? make("span", { class: "live-word" }, part) : part));
+  }
+
   class Live {
     constructor(box) {
       this.box = box;
@@ -34,6 +39,8 @@
       this.said = box.querySelector(".live-said");
       this.given = this.picture.dataset;               // figure, seed, run, size, paused
       this.seed = +this.given.seed;
+      this.title = box.querySelector(".live-title").textContent;
+      this.spareRoom = 0;                              // in pixels, below the picture
       this.bar = make("div", { class: "live-bar" });
       this.start = this.button("run", this.given.run, "", "primary");
       this.note = make("small", { role: "status" }, translate("Loads Python into this page: {size}, once", { size: this.given.size }));
@@ -44,7 +51,7 @@
       box.append(this.goals);
       box.tabIndex = -1;
       box.setAttribute("role", "group");
-      box.setAttribute("aria-label", box.querySelector(".live-title").textContent);
+      box.setAttribute("aria-label", this.title);
       this.said.setAttribute("aria-live", "polite");
       box.addEventListener("click", ({ target }) => {
         const button = target.closest("button"), part = target.closest("[data-do]");
@@ -63,9 +70,10 @@
     link(rest) {                                       // a linked moment opens paused, so that the reader can study it
       const given = new URLSearchParams(rest), number = (name) => Math.abs(parseInt(given.get(name))) || 0;
       this.linked = { trail: given.get("do") ?? "", until: number("at"), seed: number("seed") || this.seed, edition: given.get("v") };
+      this.isHeld = false;                             // until the moment is shown, since holding would cut the scrolling short
       this.box.scrollIntoView({ block: "center" });
       if (this.shown) return this.press("run");
-      this.start.firstChild.nodeValue = translate("Play what this link holds");
+      relabel(this.start, translate("Play what this link holds"));
       this.start.focus({ preventScroll: true });
     }
 
@@ -77,7 +85,8 @@
 
     // --- what can be pressed
     button(what, label, key, look) {
-      const made = make("button", { type: "button", value: what, class: look }, label);
+      const made = make("button", { type: "button", value: what, class: look }, make("span", {}));
+      relabel(made, label);
       if (key) made.ariaKeyShortcuts = key;
       if (key && look !== "quiet" && what !== "pause") made.append(make("kbd", { "aria-hidden": "true" }, key));
       return made;
@@ -92,8 +101,8 @@
           return link ? this.open(link, true) : this.press("again");
         }
         case "again": return this.open({}, "paused" in this.given);
-        case "back": {                                 // undo the last action, and rewind to half a second before it
-          const actions = this.shown.trail.split("."), undone = parseInt(actions.pop());
+        case "back": {                                 // undo the last move, and rewind to half a second before it
+          const actions = this.untilLastMove(), undone = parseInt(actions.pop());
           const until = Math.max(undone - 500, parseInt(actions.at(-1)) || 0);
           return this.open({ trail: actions.join("."), until }, this.paused || (!until && "paused" in this.given));
         }
@@ -109,6 +118,14 @@
       return !harms && !!this.picture.querySelector(`[data-do="${CSS.escape(what)}"]`);
     }
 
+    // Returns the trail's actions without the choices at its end. Only the figure can know that a part of its picture is no move:
+    // a square of a board is one.
+    untilLastMove() {
+      const choices = new Set([...this.picture.querySelectorAll(".live-choice")].map((part) => part.getAttribute("data-do")));
+      const actions = this.shown.trail.split(".").filter(Boolean);
+      return actions.slice(0, actions.findLastIndex((action) => !choices.has(action.replace(/^\d+/, ""))) + 1);
+    }
+
     async share() {
       const address = this.address();
       history.replaceState(null, "", address);
@@ -117,13 +134,13 @@
     }
 
     controls() {                                       // buttons are kept, so that none loses the focus
-      const { buttons, over, trail, now } = this.shown, done = over && !buttons.some((each) => each.enabled);
+      const { buttons, over, now } = this.shown, done = over && !buttons.some((each) => each.enabled);
       const waits = this.paused && !now;               // time has not begun
       const wanted = [
         ...buttons.map((each) => [each.do, each.label, each.key, each.look, each.enabled]),
         ["pause", waits ? translate("Start") : this.paused ? translate("Continue") : translate("Pause time"), "t", waits ? "primary" : "quiet", !over],
         ["next", translate("Next event"), ".", "quiet", !over],
-        ["back", translate("Undo"), "z", "quiet", !!trail],
+        ["back", translate("Undo"), "z", "quiet", this.untilLastMove().length > 0],
         ["again", translate("Reset"), "r", done ? "primary" : "quiet", true],
         ["link", translate("Link"), "", "quiet", true],
       ];
@@ -132,7 +149,9 @@
         const made = old.get(what) ?? this.button(what, label, key, look);
         old.delete(what);
         if (!made.isConnected) { if (buttons.some((each) => each.do === what)) this.common.before(made); else this.common.append(made); }
-        made.firstChild.nodeValue = label;
+        const isFirstChange = made.firstChild.textContent !== label && !made.style.length;
+        if (isFirstChange && made.offsetWidth > 1) made.style.setProperty("--first-width", getComputedStyle(made).width);
+        relabel(made, label);
         made.className = look;
         if (!enabled && made === document.activeElement) this.box.focus({ preventScroll: true });
         made.disabled = !enabled;
@@ -141,7 +160,29 @@
       for (const gone of old.values()) gone.remove();
     }
 
-    say(words) { this.note.textContent = words; }
+    say(words) {                                       // without news, the note tells whether the figure has stopped
+      const { over, now, spent } = this.shown ?? {};
+      if (spent) words ||= translate("The figure has reached its limit. Reset starts it anew.");
+      if (over && now) words ||= translate("Time has stopped.");
+      if (this.note.textContent !== words) this.holdingButtons(() => { this.note.textContent = words; });
+    }
+
+    // Makes a change that may alter the height of what is above the buttons, and keeps them under the reader's finger.
+    // Room that the figure gives up stays empty. If it needs more room than ever, the page scrolls.
+    holdingButtons(change) {
+      if (!this.isHeld) return change();
+      const top = (element) => element.getBoundingClientRect().top;
+      // On a phone the buttons may stick to the screen's edge. The goals never do, and so tell where the buttons belong.
+      const ownPlace = () => top(this.common) + top(this.goals) - this.bar.getBoundingClientRect().bottom;
+      const oldPlace = top(this.common), oldHeight = ownPlace() - top(this.picture);
+      change();
+      const growth = ownPlace() - top(this.picture) - oldHeight;
+      if (Math.abs(growth) < 0.5) return;
+      this.spareRoom = Math.max(0, this.spareRoom - growth);
+      this.picture.style.marginBottom = `${this.spareRoom}px`;
+      const wereInView = oldPlace > 0 && oldPlace < innerHeight, haveMoved = Math.abs(top(this.common) - oldPlace) > 0.5;
+      if (wereInView && haveMoved) scrollBy({ top: ownPlace() - oldPlace, behavior: "instant" });
+    }
 
     // --- Python
     async open({ trail = "", until = 0, seed = this.seed, edition }, still = false) {
@@ -161,16 +202,19 @@
       } catch (error) {
         this.say(explain(error));
         this.start.disabled = false;
-        this.start.firstChild.nodeValue = this.given.run;
+        relabel(this.start, this.given.run);
       }
+      this.isHeld = !!this.shown;
     }
 
     async tell(told) {
       this.busy = (this.busy ?? 0) + 1;
       try {
         const { ok, edition } = await this.answer(told);
+        const before = this.shown;
         this.edition = edition;
-        this.show(ok);
+        this.holdingButtons(() => this.show(ok));
+        if (before?.over !== ok.over || before?.spent !== ok.spent) this.say("");
       } catch (error) {
         if (told.op === "open") throw error;
         this.paused = true;                            // the picture stays, and "Reset" begins anew
@@ -213,6 +257,7 @@
       drawn.innerHTML = shown.html;
       fill(this.picture, drawn.content);
       if (this.said.textContent !== shown.said) this.said.textContent = shown.said;
+      this.picture.setAttribute("aria-label", shown.said || this.picture.textContent.trim() || this.title);   // `alt` is about one moment
       if (before && look(before) !== look(shown)) this.controls();
       shown.goals.forEach(({ words, reached, why }, at) => {   // once reached, a goal stays so, whatever is played next
         const line = this.goals.children[at] ?? this.goals.appendChild(make("li", {}, words));
