@@ -112,6 +112,13 @@ def test_a_page_has_the_program_that_is_tested(page, program):
     assert example(page, source) == source
 
 
+@pytest.mark.parametrize("name", ["factors/start.py", "factors/solution.py", "factors/check.py", "rectangles.py"])
+def test_a_working_sample_is_the_program_that_its_page_lists(name):
+    assert (REPOSITORY / "book/live" / name).read_bytes() == (
+        REPOSITORY / "book/bookstitch/template/course/live" / name
+    ).read_bytes()
+
+
 @pytest.fixture(scope="module")
 def course(tmp_path_factory):
     pasted_course = make_course(tmp_path_factory.mktemp("waves"))

@@ -21,5 +21,8 @@ class Rectangles(Figure):
     def said(self):
         return f"Rows of {self.width} leave {TILES % self.width} over."
 
+    def over(self):
+        return True  # nothing happens by itself, so the figure needs no clock
+
     def goals(self):
         return [Goal("three", "Make three full rows.", self.width == 4)]

@@ -1,0 +1,7 @@
+def factors(n):
+    primes = []
+    for d in range(2, n + 1):
+        while n % d == 0:
+            primes.append(d)
+            n //= d
+    return primes
