@@ -84,8 +84,8 @@ class Case(FiveNodes):
         ]
 
     def told_situation(self) -> str:
-        if victims := self.victims():
-            return f"The customer of {victims[0]} has paid twice. The order was accepted, forgotten, and accepted again."
+        if self.order in self.victims():
+            return f"The customer of {self.order} has paid twice. The order was accepted, forgotten, and accepted again."
         if self.cluster.orders[self.order]:
             return f"{self.order} is done, and its customer will not ask again. Press Reset for another try."
         owners = [name for _, name in self.cluster.owners(self.order)]
