@@ -160,7 +160,13 @@ class Guards:
         run = self.run
         run.turns += 1
         if run.verdict or run.turns > TURNS_MAX:
-            run.fail(f"never leaves the loop{self.program.place(line)}.")
+            run.fail(f"never leaves the loop{self.program.place(line)}, so {self.stuck()}.")
+
+    def stuck(self) -> str:
+        """Name the reader's outermost call. The loop that used up the last turn may be a harmless one inside the endless one."""
+        stack = [frame.f_code for frame, _ in traceback.walk_stack(sys._getframe())]
+        name = next((code.co_qualname for code in reversed(stack) if code.co_filename == self.program.file), "<module>")
+        return f"`{self.program.name}` never finishes loading" if name == "<module>" else f"`{name}` never returns"
 
     def finite(self, line: int, items: Iterable[object]) -> Iterable[object]:
         return items if isinstance(items, Sized) else self.counted(line, iter(items))

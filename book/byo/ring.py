@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import sys
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Sequence
+from itertools import combinations
+from types import FrameType
 
 from byo.program import MODULE, Program, Run
 from byo.timeline import Failed, Kind, Passed
@@ -40,11 +42,13 @@ class Lookups(Run):
         try:
             ring = self.program.instance("Ring", str(process), self, list(nodes))
             if process == BUSY:
+                self.turns = 0
                 other_ring = sys.modules[MODULE].Ring(["node-8", "node-9"])
                 for key in keys:
-                    self.turns = 0
-                    other_ring.owners(key, n)
-                    ring.owners(key, 1)
+                    for each, size, count in ((other_ring, 2, n), (ring, len(nodes), 1)):
+                        self.turns = 0
+                        asked = f"`owners({key!r}, {count})` on a ring of {size}"
+                        each.owners(key, count)
             for key in keys:
                 self.turns = self.prints = 0
                 asked = f"`owners({key!r}, {n})`"
@@ -60,13 +64,35 @@ class Lookups(Run):
             raise Failed(f"{asked} {self.verdict or self.program.blame(error)}") from None
         return found
 
+    def end_keys(self, nodes: list[str]) -> list[str]:
+        """Return the names of a ring's lowest and highest points. As keys, they land on its ends, however many points it has.
+
+        This records what the reader's functions, such as `place`, return for each name while the ring is built. It finds nothing
+        if the hashing has no function of its own. A wrong name does no harm, since the rules hold for any key.
+        """
+        places: defaultdict[object, list[tuple[object, str]]] = defaultdict(list)  # by function and type, to be comparable
+
+        def record(frame: FrameType, event: str, result: object) -> None:
+            is_readers = frame.f_code.co_filename == self.program.file
+            if event == "return" and is_readers and isinstance(result, int | float | str | bytes):
+                for text in frame.f_locals.values():
+                    if isinstance(text, str) and any(node in text for node in nodes):
+                        places[frame.f_code, type(result)].append((result, text))
+
+        sys.setprofile(record)
+        try:
+            self.owners(nodes, 1, [])
+        finally:
+            sys.setprofile(None)
+        return [end(points)[1] for points in places.values() for end in (min, max)]
+
 
 def search(program: Program) -> Passed:
     lookups = Lookups(program)
     try:
         for nodes in (NODES, ALIKE):
             before = lookups.owners(nodes, 3, KEYS)
-            for rule in (agree, join, leave, share):
+            for rule in (agree, join, leave, share, wrap):
                 rule(lookups, nodes, before)
         for prefix in ("db", "10.0.0."):  # a ring with few points may be even by luck
             nodes = [f"{prefix}{n}" for n in range(5)]
@@ -104,6 +130,22 @@ def leave(lookups: Lookups, nodes: list[str], before: dict[str, list[str]]) -> N
     for key, found in lookups.owners(nodes[1:], 2, KEYS[:200]).items():
         if found != [node for node in before[key] if node != nodes[0]][:2]:
             raise Failed(f"`{key}` belongs to `{before[key]}`. `node-1` leaves, and it goes to `{found}`, not to the next in line.")
+
+
+def wrap(lookups: Lookups, nodes: list[str], _before: dict[str, list[str]]) -> None:
+    """All nodes but two leave. The ends of the ring go with them, so that the keys there must wrap round."""
+    ends = lookups.end_keys(nodes)
+    before = lookups.owners(nodes, len(nodes), ends + KEYS)
+    pairs = list(combinations(nodes, 2))
+    for at, pair in enumerate(pairs):
+        keys = ends + KEYS[at :: len(pairs)] if ends else KEYS  # without the ends, only many keys come near them
+        for key, found in lookups.owners(pair, 2, keys).items():
+            if found != [node for node in before[key] if node in pair]:
+                clue = " That key lands on one end of your ring. Does the walk wrap round?" * (key in ends)
+                raise Failed(
+                    f"`{key}` belongs to `{before[key]}`. All but `{pair[0]}` and `{pair[1]}` leave, "
+                    f"and it goes to `{found}`, not to the next in line.{clue}"
+                )
 
 
 def share(_lookups: Lookups, nodes: list[str], before: dict[str, list[str]]) -> None:

@@ -43,6 +43,7 @@ DUMPS = "json.dumps(record)"
 LINES = "world.read().splitlines(keepends=True)"
 BEHIND = "self.stored_lengths.get(peer, -1) < len(self.log)"
 OWNERS = "start = bisect"
+START = "bisect.bisect(self.points, (place(key),))"
 BEST = "max(self.copies.values())"
 REFUSE = 'if message["epoch"] < self.promised:'
 
@@ -194,6 +195,9 @@ MISTAKES = {
     "one point for each node": Mistake(9, "100 to 300", {"POINTS = 100": "POINTS = 1"}),
     "two copies on one node": Mistake(9, "different nodes", {"if node not in owners:": "if True:"}),
     "the ring does not wrap round": Mistake(9, "IndexError", {"index % len(self.points)": "index"}),
+    "the walk starts at the last point at most": Mistake(9, "wrap round", {START: f"min({START}, len(self.points) - 1)"}),
+    "the walk looks for more nodes than there are": Mistake(9, "`owners('order-0', 3)` on a ring of 2 never leaves", {
+        "for index in range(start, start + len(self.points)):": "for index, _ in enumerate(iter(int, 1), start):"}),
     "a few points for each node": Mistake(9, "100 to 300", {"POINTS = 100": "POINTS = 12"}),
     "the points of node-1 and node-11 collide": Mistake(9, "another order", {
         'sorted((place(f"{node}#{n}"), node) for node in nodes for n in range(POINTS))':

@@ -16,7 +16,7 @@ from byo.grading import NOTE_CHARS_MAX
 from byo.program import Program, Run
 from byo.scenarios import SCENARIOS, Message, Scenario
 from byo.timeline import Failed
-from mistakes import MISTAKES, edited, solution
+from mistakes import MISTAKES, START, edited, solution
 
 HERE = Path(__file__).parent
 PAGES = HERE.parents[1] / "book" / "chapters" / "build-your-own"
@@ -146,6 +146,46 @@ def test_the_story_of_a_ring_has_its_last_prints() -> None:
     said = verdict_on(9, source).said
     assert "(earlier prints are left out)" in said
     assert said.endswith("(you print: order-777)")
+
+
+PLACE = "int.from_bytes(hashlib.sha256(text.encode()).digest())"
+HASHES = {
+    "sha256": PLACE,
+    "md5 as text": "hashlib.md5(text.encode()).hexdigest()",
+    "sha1 as a fraction": "int.from_bytes(hashlib.sha1(text.encode()).digest()[:6], 'little') / 2**48",
+    "home-made": "pow(int.from_bytes(text.encode()), 65537, 2**61 - 1)",
+}
+CLAMPS = {
+    "clockwise": (START, f"min({START}, len(self.points) - 1)"),
+    "anticlockwise": (f"{START} - 1", f"max({START} - 1, 0)"),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("direction", CLAMPS)
+@pytest.mark.parametrize("points", [150, 1000])
+@pytest.mark.parametrize("hash_name", HASHES)
+def test_a_ring_passes_only_if_it_wraps_round(hash_name: str, points: int, direction: str) -> None:
+    design = {PLACE: HASHES[hash_name], "POINTS = 100": f"POINTS = {points}"}
+    if direction == "anticlockwise":
+        design["start + len(self.points))"] = "start - len(self.points), -1)"
+    right, clamped = (verdict_on(9, edited(solution(9), design | {START: start})) for start in CLAMPS[direction])
+    assert right.passed, right
+    assert "not to the next in line" in clamped.said
+
+
+@pytest.mark.parametrize(
+    ("stage", "line", "words"),
+    [
+        (9, "POINTS = 100", "`cluster.py` never finishes loading"),
+        (9, "        self.points = ", "`Ring.__init__` never returns"),
+        (10, "        self.ticks += 1", "`Detector.tick` never returns"),
+    ],
+    ids=["file", "constructor", "tick"],
+)
+def test_the_story_of_an_endless_loop_names_the_call(stage: int, line: str, words: str) -> None:
+    indent = line.removesuffix(line.lstrip())
+    assert words in verdict_on(stage, edited(solution(stage), {line: f"{indent}while True: pass\n{line}"})).said
 
 
 def test_a_generator_without_a_seed_is_the_same_at_every_check() -> None:
