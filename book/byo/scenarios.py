@@ -361,6 +361,13 @@ SCENARIOS = {
                 Message(90, "m1", "deposit", ODD_TEXT),
             ),
         ),
+        Scenario(
+            "An order waits for a deposit and ships. The deposit `m1` is sent again 50 s later.",
+            version("shipped", DEPOSIT, SHIP),
+            mail=(*PAYMENT, Message(60, "m1", "deposit", 42)),
+            downtimes=(100,),
+            kills=1,
+        ),
         PREPAID("waits for a refund", new=[request("receive", "refund"), SHIP]),
         PREPAID("does not wait", new=[SHIP]),
     ],

@@ -158,6 +158,9 @@ MISTAKES = {
     "a repeat is not acknowledged": Mistake(6, "never been acknowledged", {"self.world.ack(id)": "    self.world.ack(id)"}),
     "only a repeat is not acknowledged": Mistake(6, "the repeat of `m1`", {
         "self.world.ack(id)": 'self.world.now() - self.journal.records[0]["time"] >= 20 and id == "m1" or self.world.ack(id)'}),
+    "a pure replay leaves a repeat in the inbox": Mistake(6, "the repeat of `m1`", {
+        "self.collect()  # a repeat": "self.has_worked and self.collect()  # a repeat",
+        "self.steps = 0": "self.steps = self.has_worked = 0", "outcome = self": "self.has_worked = outcome = self"}),
     "a repeat is taken for news": Mistake(6, "delivered twice", {KNOWN: "if True:"}),
     "repeats are known by their body": Mistake(6, "lost", {KNOWN: 'if not self.journal.find(kind="mail", body=body):'}),
     "the topic is ignored": Mistake(6, "wrong `receive`", {'find(kind="mail", topic=topic)': 'find(kind="mail")'}),

@@ -36,7 +36,15 @@ def run(world, name, workflow):
     def rows(tag):
         return [record[1:] for record in log if record[0] == tag]
 
+    def collect():
+        for id, topic, body in world.inbox():
+            if id not in [mail[0] for mail in rows("mail")]:
+                put("mail", id, topic, body)
+            world.sync()
+            world.ack(id)
+
     if rows("result"):
+        collect()
         world.sync()
         return rows("result")[0][0]
     tasks = {}
@@ -79,11 +87,7 @@ def run(world, name, workflow):
             return [box[0] for box in boxes]
 
     def attempt():
-        for id, topic, body in world.inbox():
-            if id not in [mail[0] for mail in rows("mail")]:
-                put("mail", id, topic, body)
-            world.sync()
-            world.ack(id)
+        collect()
         alarms = []
         for n, (what, key, began) in reversed(todo.items()):
             if what[0] == "call":
@@ -120,6 +124,7 @@ def run(world, name, workflow):
             attempt()
         if changed or (result and len(asked) < len(rows("asked"))):
             raise RuntimeError("the code has changed")
+    collect()
     put("result", result[0])
     world.sync()
     return result[0]

@@ -62,16 +62,9 @@ def test_checker_accepts_an_alternative_design(stage: int) -> None:
     assert verdict.passed, verdict
 
 
-RELEASED = {  # what the solutions of 0.11.0 lack; readers have that code in their browsers
-    "        self.collect()  # a repeat may have come since the last `receive`\n": "",
-    'if answer["step"] not in self.waiting:': "if False:",
-}
-
-
 @pytest.mark.slow
-@pytest.mark.parametrize("stage", [6, 7, 8])
-def test_a_released_solution_keeps_its_stage(stage: int) -> None:
-    verdict = verdict_on(stage, edited(solution(stage), dict(list(RELEASED.items())[: 2 if stage == 8 else 1])))
+def test_an_answer_that_no_branch_waits_for_may_raise_any_error() -> None:
+    verdict = verdict_on(8, edited(solution(8), {'if answer["step"] not in self.waiting:': "if False:"}))
     assert verdict.passed, verdict
 
 
