@@ -5,7 +5,7 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterator
 from contextlib import suppress
-from itertools import count, product
+from itertools import accumulate, count, product
 from typing import NamedTuple
 
 from byo.program import Program, Stop
@@ -136,8 +136,16 @@ def usual_damages(write: bytes) -> Iterator[tuple[str, bytes]]:
 
 
 def rare_damages(write: bytes) -> Iterator[tuple[str, bytes]]:
-    """These hit the ends of a record, where its length, its checksum or its newline is."""
+    """These hit the ends of a record, where its length, its checksum or its newline is, or they fool a weak checksum."""
     yield "Only two bytes of the last write are on the disk.", write[:2]
     yield "The last write is all zeros.", bytes(len(write))
     yield "The first byte of the last write is wrong, and not even text.", b"\xff" + write[1:]
     yield "The last byte of the last write is wrong.", write[:-1] + b"?"
+    starts: dict[int, int] = {}  # where each running sum, modulo 256, was first reached
+    past_header = len(write) // 4
+    for end, total in enumerate(accumulate(write[past_header:], initial=0), past_header):
+        start = starts.setdefault(total % 256, end)
+        if any(write[start:end]):
+            damage = "Some bytes of the last write have turned into zeros. Their sum was a multiple of 256."
+            yield damage, write[:start] + bytes(end - start) + write[end:]
+            return

@@ -170,6 +170,7 @@ MISTAKES = {
     "what was read is taken to be synced": Mistake(7, "Process 3", {"        world.sync()": "        pass"}),
     "a newline is taken for a whole record": Mistake(7, "zeros", {FRAMED: 'not line.endswith(b"\\n")'}),
     "no checksum": Mistake(7, "One byte", {FRAMED: 'not line.endswith(b"\\n") or 0 in line'}),
+    "the checksum is a sum of one byte": Mistake(7, "turned into zeros", {"zlib.crc32(text)": "sum(text) % 256"}),
     "a record without its newline counts": Mistake(7, "last byte", {FRAMED: "line.rstrip() != frame(line[9:].rstrip()).rstrip()"}),
     "a failed attempt is not synced": Mistake(7, "attempt no. 5", {SYNC: f'record["kind"] == "failure" or {SYNC}'}),
     "the journal is decoded before it is checked": Mistake(7, "not even text", {
