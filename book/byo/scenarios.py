@@ -409,6 +409,11 @@ SCENARIOS = {
             brief=True,
         ),
         Scenario(
+            "Twelve branches each have a number echoed.",
+            branches("shipped", [[request("echo", number)] for number in range(12)]),
+            brief=True,
+        ),
+        Scenario(
             "One branch sleeps, and another waits for a deposit.",
             branches("old", [[DOZE], [DEPOSIT]]),
             mail=PAYMENT,

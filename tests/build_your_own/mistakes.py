@@ -182,6 +182,7 @@ MISTAKES = {
         "recorded.pop(0) if recorded else":
         'next((each for step in self.waiting for each in recorded if each["step"] == step), None) or'}),
     "results come in the order of arrival": Mistake(8, "order of the branches", {"sorted(results)": "results"}),
+    "branches are sorted as text": Mistake(8, "Twelve branches", {"sorted(results)": "sorted(results, key=str)"}),
     "waits for the latest sleep": Mistake(8, "590 s late", {"min(self.alarms": "max(self.alarms"}),
     "a gather of nothing hangs": Mistake(8, "no branches", {"if not branches:": "if False:"}),
     "gather is not awaited": Mistake(8, "drop the `async`", {"    def gather": "    async def gather"}),
