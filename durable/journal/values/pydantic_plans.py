@@ -41,6 +41,7 @@ _VALIDATORS = ("function-before", "function-after", "function-wrap")
 _LENGTH_SETTINGS = frozenset({"min_length", "max_length"})
 _PYDANTICS_OWN = ("timedelta", "url", "multi-host-url")
 """Single values that only pydantic knows how to write."""
+_MINUTE = timedelta(minutes=1)
 _ANY_DEPTH_MAX = 50
 """A deeper value without a declared type may be more than pydantic reads."""
 
@@ -148,7 +149,7 @@ class ModelPlan:
         is_same_in_json = schema_type in ("bool", "int", "str")
         is_parsed_before_validators = schema_type in ("date", "decimal", "float", "uuid") and not has_validator_of_json
         if is_same_in_json or is_parsed_before_validators:
-            return _with_validation(_SIMPLE_WRITERS[schema_type], validator.validate_python)
+            return _Validated(_SIMPLE_WRITERS[schema_type], validator.validate_python)
         if schema_type in _PYDANTICS_OWN:
             write: Writer = functools.partial(SchemaSerializer(schema).to_python, mode="json", warnings="error")
         else:
@@ -182,19 +183,21 @@ def _is_self_contained(schema: Schema) -> bool:
     return schema_type != "any" and (schema_type in _SIMPLE_WRITERS or schema_type in _PYDANTICS_OWN)
 
 
-def _with_validation(write: Writer, validate: Callable[[Any], Any]) -> Writer:
-    """For an immutable value that its validators get in the same form from JSON. The detour through JSON is saved."""
-    exact_class = write.exact_class if isinstance(write, _Exactly) else None
+class _Validated:
+    """The writer for an immutable value that its validators get in the same form from JSON. The detour through JSON is saved."""
 
-    def write_and_validate(value: Any) -> Any:
-        if type(value) is not exact_class:
-            write(value)  # only for its checks
-        value_read = validate(value)
+    def __init__(self, write: Writer, validate: Callable[[Any], Any]) -> None:
+        self.write = write
+        self.validate = validate
+        self._exact_class = write.exact_class if isinstance(write, _Exactly) else None
+
+    def __call__(self, value: Any) -> Any:
+        if type(value) is not self._exact_class:
+            self.write(value)  # only for its checks
+        value_read = self.validate(value)
         if value_read is not value and (type(value_read) is not type(value) or value_read != value):
             raise Unusual
         return value
-
-    return write_and_validate
 
 
 def _with_round_trip(write: Writer, read: Callable[[bytes], Any]) -> Writer:
@@ -235,17 +238,21 @@ class _Exactly:
 def _model_writer(model_class: Any, field_writers: dict[str, Writer], has_defaults: bool) -> Writer:
     field_names = list(field_writers)
     fields_set_min = 0 if has_defaults else len(field_names)  # ``model_construct`` can leave any field unset
-    # The fields of the first two groups are checked without a call.
+    # A field whose value is its own JSON form is checked without a call of its writer.
     exact_fields = []
     decimal_fields = []
+    validated_fields = []
     other_fields = []
     for name, writer in field_writers.items():
-        if isinstance(writer, _Exactly):
-            exact_fields.append((name, writer.exact_class))
-        elif writer is _write_decimal:
+        type_writer = writer.write if isinstance(writer, _Validated) else writer
+        if isinstance(type_writer, _Exactly):
+            exact_fields.append((name, type_writer.exact_class))
+        elif type_writer is _write_decimal:
             decimal_fields.append(name)
         else:
-            other_fields.append((name, writer))
+            other_fields.append((name, type_writer))
+        if isinstance(writer, _Validated):
+            validated_fields.append((name, writer.validate))
 
     def write_model(model: Any) -> Any:
         if type(model) is not model_class or model.__pydantic_extra__:
@@ -258,14 +265,19 @@ def _model_writer(model_class: Any, field_writers: dict[str, Writer], has_defaul
         for name, field_class in exact_fields:
             if type(field_values[name]) is not field_class:
                 raise Unusual
-        if decimal_fields:
-            for name in decimal_fields:
-                if type(field_values[name]) is not Decimal or not field_values[name].is_finite():
-                    raise Unusual
+        for name in decimal_fields:
+            value = field_values[name]
+            if type(value) is not Decimal or not value.is_finite():
+                raise Unusual
         if other_fields:
             field_values = field_values.copy()
             for name, write_field in other_fields:
                 field_values[name] = write_field(field_values[name])
+        for name, validate in validated_fields:  # last, so that a validator gets only values of the declared type
+            value = field_values[name]
+            value_read = validate(value)
+            if value_read is not value and (type(value_read) is not type(value) or value_read != value):
+                raise Unusual
         return field_values
 
     return write_model
@@ -363,7 +375,7 @@ def _is_naive_or_fixed_offset(zone: Any) -> bool:
     if zone is None or zone is UTC:
         return True
     is_fixed_offset = type(zone) is timezone or type(zone).__name__ == "TzInfo"
-    return is_fixed_offset and not zone.utcoffset(None) % timedelta(minutes=1)
+    return is_fixed_offset and not zone.utcoffset(None) % _MINUTE
 
 
 def _write_plain_json(value: Any, depth: int = 0) -> Any:
