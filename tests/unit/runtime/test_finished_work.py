@@ -9,9 +9,10 @@ from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
-from support.memory_nodes import asynchronous, held, open_node, reached, turns, until
+from support.memory_nodes import asynchronous, held, in_virtual_time, open_node, reached, turns, until
 
 import durable
 from durable import Context, Keyring, NodeConfig, NodeRuntime, NodeStorage, Status
@@ -25,6 +26,7 @@ from durable.storage.diskstore import DiskStore
 from durable.storage.encrypted import seal_all
 
 IDS = [each for n in range(120_000) if keys.partition_of(each := f"n{n}") == 0][:400]
+DAY_S = 86_400
 KEYRING = Keyring({1: b"k" * 32})
 
 
@@ -228,6 +230,39 @@ async def test_retention_does_not_rest_long_after_a_sweep_that_deleted(monkeypat
         await until(lambda: rests)
         assert rests == [0.001]
         assert not await runtime.list()
+
+
+@in_virtual_time
+async def test_retention_visits_a_partition_that_holds_only_tombstones_once_a_day(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with await open_node(keep=timedelta(days=1)) as runtime:
+        await fill(runtime, IDS[:1])
+        await asyncio.sleep(2 * DAY_S)
+        monkeypatch.setattr(purging, "_candidates", visit := Mock(wraps=purging._candidates))
+        await asyncio.sleep(3 * DAY_S)
+        assert visit.call_count == 3
+
+
+@pytest.mark.parametrize("keep_s", [600, DAY_S])
+@pytest.mark.parametrize("begins_after_s", [2, 300, 5 * 3_600])
+@in_virtual_time
+async def test_retention_purges_on_time_in_a_partition_that_it_has_found_empty(keep_s: int, begins_after_s: int) -> None:
+    sweep_pause_s = min(keep_s / 10, purging.SWEEP_MAX_S)
+    async with await open_node(keep=timedelta(seconds=keep_s)) as runtime:
+        await asyncio.sleep(begins_after_s)
+        await fill(runtime, IDS[:1])
+        await asyncio.sleep(keep_s + sweep_pause_s)
+        assert not await runtime.list()
+
+
+@in_virtual_time
+async def test_retention_drops_tombstones_from_a_partition_without_executions_however_long_it_keeps_executions() -> None:
+    async with await open_node(keep=timedelta(days=365)) as runtime:
+        await fill(runtime, IDS[:1])
+        await runtime.purge(older_than=timedelta(0))
+        await asyncio.sleep(6.9 * DAY_S)
+        assert purging.has_tombstone(runtime._engine, IDS[0])
+        await asyncio.sleep(2 * DAY_S)
+        assert not purging.has_tombstone(runtime._engine, IDS[0])
 
 
 async def archived(url: str) -> None:
