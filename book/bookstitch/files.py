@@ -6,7 +6,8 @@ import io
 import os
 import threading
 import zipfile
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from bookstitch.problems import NOT_UTF_8, BookError
@@ -20,21 +21,64 @@ SIGNS_OF_BUILD = {".buildinfo", ".doctrees", "environment.pickle", "sphinx.sty",
 SIGNS_OF_GENERATED = SIGNS_OF_BUILD | {"pyvenv.cfg", "conda-meta"}
 
 
-def files(top: Path) -> Iterator[Path]:
-    """Yield the files below a folder in order, without caches, builds and hidden folders. A file yields itself."""
-    if top.is_file():
+def files(top: Path, endings: str | tuple[str, ...] = "") -> Iterator[Path]:
+    """Yield the files below a folder in order, without caches, builds and hidden folders. A file yields itself.
+
+    With ``endings``, such as ".py", the other files cost next to nothing.
+    """
+    if top.is_file() and top.name.endswith(endings):
         yield top
+    for folder, entries in listings(top):
+        yield from (folder / entry.name for entry in entries if entry.name.endswith(endings))
+
+
+def listings(top: Path) -> Iterator[tuple[Path, list[os.DirEntry[str]]]]:
+    """Yield the folders of `files`, each with the entries of its files."""
     visited_folders: set[Path] = set()  # links may form a cycle
-    for folder, subfolders, file_names in os.walk(top, followlinks=True):
-        real_folder = Path(folder).resolve()
-        is_top = not visited_folders
-        is_generated = not is_top and SIGNS_OF_GENERATED.intersection(file_names + subfolders)
+    waiting_folders = [top]  # the next one is last
+    while waiting_folders:
+        folder = waiting_folders.pop()
+        try:
+            entry_by_name = {entry.name: entry for entry in os.scandir(folder)}
+            subfolders = sorted(name for name, entry in entry_by_name.items() if is_folder(entry))
+        except OSError:
+            continue
+        real_folder = folder.resolve()
+        is_generated = folder != top and not SIGNS_OF_GENERATED.isdisjoint(entry_by_name)
         if real_folder in visited_folders or is_generated:
-            subfolders.clear()
             continue
         visited_folders.add(real_folder)
-        subfolders[:] = sorted(name for name in subfolders if not name.startswith(".") and name not in GENERATED)
-        yield from map(Path(folder).joinpath, sorted(file_names))
+        waiting_folders += (folder / name for name in reversed(subfolders) if not name.startswith(".") and name not in GENERATED)
+        yield folder, [entry_by_name[name] for name in sorted(entry_by_name.keys() - subfolders)]
+
+
+def is_folder(entry: os.DirEntry[str]) -> bool:
+    return os.path.isdir(entry) if entry.is_symlink() else entry.is_dir()
+
+
+def by_parent(paths: Iterable[Path]) -> dict[Path, list[Path]]:
+    """Group paths by their folders, so that a question about a folder is asked once for a whole data set."""
+    paths_by_folder_name = defaultdict(list)
+    for path in paths:
+        paths_by_folder_name[str(path).rpartition(os.sep)[0]].append(path)  # `Path.parent` is slow
+    paths_by_folder: dict[Path, list[Path]] = defaultdict(list)
+    for siblings in paths_by_folder_name.values():
+        paths_by_folder[siblings[0].parent] += siblings  # on Windows, two spellings may be one folder
+    return paths_by_folder
+
+
+def is_inside(path: Path, folder: Path) -> bool:
+    """`Path.is_relative_to` for absolute paths, and fast enough for each file of a data set."""
+    return f"{os.path.normcase(path)}{os.sep}".startswith(os.path.normcase(folder).rstrip(os.sep) + os.sep)
+
+
+def behind_links(paths: Iterable[Path]) -> set[Path]:
+    """Return the absolute paths that differ from their real paths."""
+    doubtful_paths: list[Path] = []
+    for folder, siblings in by_parent(paths).items():
+        is_plain_folder = os.name == "posix" and os.path.realpath(folder) == str(folder)  # on Windows, a name's case counts too
+        doubtful_paths += (path for path in siblings if not is_plain_folder or path.name == os.pardir or os.path.islink(path))
+    return {path for path in doubtful_paths if os.path.realpath(path) != str(path)}
 
 
 def paths_to_copy(folder: Path, ancestors: frozenset[Path] = frozenset()) -> Iterator[Path]:
@@ -62,7 +106,7 @@ def read_exactly(path: Path) -> str:
         raise BookError([f"{path}: {NOT_UTF_8}"]) from None
 
 
-def modified_ns(path: Path) -> int:
+def modified_ns(path: Path | os.DirEntry[str]) -> int:
     """Return when a file was last written, in nanoseconds, or 0 if it does not exist."""
     try:
         return path.stat().st_mtime_ns

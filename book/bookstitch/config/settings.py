@@ -153,6 +153,10 @@ class Settings:
 
     def name(self, path: Path) -> str:
         """A path as messages show it: relative to the book, with forward slashes, and the same on every machine."""
+        full_name = str(path)
+        book_prefix = f"{self.root}{os.sep}"
+        if full_name.startswith(book_prefix) and os.pardir not in full_name:  # `relpath` is too slow for a data set
+            return full_name.removeprefix(book_prefix).replace(os.sep, "/")
         try:
             return Path(os.path.relpath(path, self.root)).as_posix()
         except ValueError:  # it is on another drive

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from urllib.parse import unquote
 
-from bookstitch.files import GENERATED, PAGE_SUFFIXES, files
+from bookstitch.files import GENERATED, PAGE_SUFFIXES, files, listings
 
 STRING = re.compile(r"""(["'])([^"'\n\0]{1,200})\1""")
 COMMAND = re.compile(r"\A%%(?:bash|sh|script)(?s:.*)|^[ \t]*(?:\w+ *= *)?[!%].*", re.MULTILINE)
@@ -23,22 +23,27 @@ IMPORT = re.compile(r"^[ \t]*(?:from +(\w+)|import +([\w., ]+))", re.MULTILINE)
 ADDRESS = re.compile(r"""\]\(<?([^)>#"\n]+)|(?:src|href)=["']([^"'#\n]+)""")
 
 
-def in_code(folder: Path, sources: Iterable[str]) -> list[Path]:
+def in_code(folder: Path, sources: Iterable[str], *, only_modules: bool = False) -> list[Path]:
     """Return the files that code in a folder names or imports, directly or through its own modules."""
+    ending = ".py" if only_modules else ""
     used_files: set[Path] = set()
     import_folders = {folder}
     unread_sources = list(sources)
     while unread_sources:
         source = unread_sources.pop(0)
         named_paths = {path for name in names_in(source) for path in matches(folder, name)}
-        enclosing_folders = {path for path in named_paths if folder.is_relative_to(path)}  # as in `sys.path.append("..")`
+        enclosing_folders = named_paths & {folder, *folder.parents}  # as in `sys.path.append("..")`
         import_folders |= enclosing_folders
         for import_folder in import_folders:
             named_paths.update(module_paths(import_folder, source))
-        new_files = {path for named_path in named_paths - import_folders for path in data_files(named_path)} - used_files
+        new_files = {path for named_path in named_paths - import_folders for path in data_files(named_path, ending)} - used_files
         used_files |= new_files
-        unread_sources += [path.read_text("utf8", "replace") for path in sorted(new_files) if path.suffix == ".py"]
-    return sorted(used_files)
+        unread_sources += [path.read_text("utf8", "replace") for path in modules_among(new_files)]
+    return sorted(used_files, key=str)
+
+
+def modules_among(paths: Iterable[Path]) -> list[Path]:
+    return sorted(path for path in paths if path.suffix == ".py")
 
 
 def in_prose(folder: Path, sources: Iterable[str]) -> list[Path]:
@@ -80,8 +85,17 @@ def module_paths(folder: Path, source: str) -> Iterator[Path]:
             yield folder / module_name
 
 
-def data_files(file_or_folder: Path) -> list[Path]:
+def data_files(file_or_folder: Path, ending: str = "") -> list[Path]:
     """Return a file itself, or the files of a folder without its pages."""
-    return [
-        path for path in files(file_or_folder) if path.is_file() and (path == file_or_folder or path.suffix not in PAGE_SUFFIXES)
-    ]
+    if file_or_folder.is_file():
+        return list(files(file_or_folder, ending))
+    paths: list[Path] = []
+    for folder, entries in listings(file_or_folder):
+        folder_files = (folder / entry.name for entry in entries if entry.name.endswith(ending) and is_regular(entry))
+        paths += (path for path in folder_files if path.suffix not in PAGE_SUFFIXES)
+    return paths
+
+
+def is_regular(entry: os.DirEntry[str]) -> bool:
+    """Whether an entry is a file, or a link to one. `DirEntry.is_file` needs no system call, but raises for a loop of links."""
+    return os.path.isfile(entry) if entry.is_symlink() else entry.is_file()

@@ -18,7 +18,7 @@ from bookstitch.assignments.nbgrader_config import delimiters_for
 from bookstitch.assignments.public_version import fault_in_marks, has_solutions, is_assignment, note_delimiters, public_version
 from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
-from bookstitch.files import write_atomically
+from bookstitch.files import is_inside, write_atomically
 from bookstitch.notebooks.discovery import Notebook, empty_notebook, is_notebook, load, read_notebook
 from bookstitch.notebooks.results import Result, prepare_notebook, with_outputs
 from bookstitch.widgets.trees import FINDINGS
@@ -83,7 +83,7 @@ def teacher_notice(settings: Settings, demo: Notebook) -> str:
 
 def read_assignment(settings: Settings, path: Path) -> Notebook | None:
     """Return any file of the author's as a notebook, if it has marks. One that cannot be read is empty, and has a `read_error`."""
-    if path.is_relative_to(settings.cache) or not os.path.exists(path):
+    if is_inside(path, settings.cache) or not os.path.exists(path):
         return None
     name = settings.name(path)
     try:
@@ -145,7 +145,7 @@ def public_file(settings: Settings, path: Path) -> Path:
     """Return the file to publish for any file of the author's: itself, or the public version of a notebook, in the cache."""
     if demo := read_assignment(settings, path):
         return public_copy(settings, demo)
-    if path.is_relative_to(settings.cache) or not os.access(path, os.R_OK) or not is_notebook(path):
+    if is_inside(path, settings.cache) or not os.access(path, os.R_OK) or not is_notebook(path):
         return path
     try:
         content = load(path)

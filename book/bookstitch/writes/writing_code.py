@@ -106,7 +106,7 @@ def writes_in(sources: Iterable[str]) -> Writes:
 def sources_with_modules(demo: Notebook) -> list[str]:
     """Return the code of a notebook's cells, and of the course's modules that it uses."""
     sources = [cell["source"] for cell in demo.code_cells]
-    modules = [path for path in named_files.in_code(demo.path.parent, sources) if path.suffix == ".py"]
+    modules = named_files.modules_among(named_files.in_code(demo.path.parent, sources, only_modules=True))
     return sources + [path.read_text("utf8", "replace") for path in modules]
 
 
