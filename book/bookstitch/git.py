@@ -11,16 +11,18 @@ import re
 import subprocess
 import sys
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from typing import Any
 
+from bookstitch.files import behind_links, by_parent
 from bookstitch.problems import BookError
 
 # Git sets these for its hooks. They would make it answer for another repository than the folder's own.
 REPOSITORY_VARIABLES = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_COMMON_DIR")
+FEW_PATHS = 100  # asking about that many costs less than listing the tracked files
 
 
 class GitError(BookError):
@@ -88,43 +90,38 @@ def committed_files(root: Path) -> set[Path]:
 
 def ignored(paths: Iterable[Path], root: Path) -> set[Path]:
     """Return the paths that git ignores, for the book or library in ``root``. A symbolic link is judged by its target too."""
-    paths = list(paths)
+    paths = set(paths)
     if not paths:
         return set()
     top = repository_top(root)
-    real_paths = {path: links_and_target(path, root) for path in paths}
+    real_paths_by_link = {path: links_and_target(path, root) for path in behind_links(paths)}
+    plain_paths = paths.difference(real_paths_by_link)
+    real_paths_by_folder = by_parent(plain_paths.union(*real_paths_by_link.values()) - {top, *top.parents})
     questions: dict[Path, set[Path]] = defaultdict(set)  # the paths to ask about, by their work tree
-    checkout_around = cache(checkout_of)
-    for real_path in set().union(*real_paths.values()):
-        for work_tree, entry in entries_in_work_trees(real_path, top, checkout_around):
-            questions[work_tree].add(entry)
-    ignored_entries = {entry for work_tree, entries in questions.items() for entry in ignored_below(work_tree, entries)}
-    if not ignored_entries:
-        return set()
-    return {
-        path
-        for path in paths
-        if any(not ignored_entries.isdisjoint((real_path, *real_path.parents)) for real_path in real_paths[path])
-    }
+    for folder, siblings in real_paths_by_folder.items():
+        for work_tree, entries in entries_in_work_trees(folder, siblings, top):
+            questions[work_tree].update(entries)
+    ignored_paths = {entry for work_tree, entries in questions.items() for entry in ignored_below(work_tree, entries)}
+    for folder, siblings in real_paths_by_folder.items():
+        if not ignored_paths.isdisjoint((folder, *folder.parents)):
+            ignored_paths.update(siblings)
+    ignored_links = {path for path, real_paths in real_paths_by_link.items() if real_paths & ignored_paths}
+    return (plain_paths & ignored_paths) | ignored_links
 
 
 def links_and_target(path: Path, root: Path) -> set[Path]:
     """Return the real path of a file, and of each symbolic link on the way from ``root`` to it. Git follows no links."""
-    if os.path.realpath(path) == str(path):
-        return {path}
     steps = [step for step in (path, *path.parents) if not root.is_relative_to(step)]
     links = {Path(os.path.realpath(step.parent), step.name) for step in steps if os.path.islink(step)}
     return {*links, Path(os.path.realpath(path))}
 
 
-def entries_in_work_trees(path: Path, top: Path, checkout_around: Callable[[Path], Path | None]) -> list[tuple[Path, Path]]:
-    """Return each work tree that may ignore a real path, with the entry there: the path, or the inner checkout that holds it."""
-    if top.is_relative_to(path):
-        return []
-    checkout = checkout_around(path.parent)
+def entries_in_work_trees(folder: Path, paths: list[Path], top: Path) -> list[tuple[Path, list[Path]]]:
+    """Return each work tree that may ignore a folder's real paths, with the entries there: the paths, or their inner checkout."""
+    checkout = checkout_of(folder)
     if checkout is None or top.is_relative_to(checkout):
-        return [(top, path)] if path.is_relative_to(top) else []
-    return [(checkout, path), *entries_in_work_trees(checkout, top, checkout_around)]
+        return [(top, paths)] if folder.is_relative_to(top) else []
+    return [(checkout, paths), *entries_in_work_trees(checkout.parent, [checkout], top)]
 
 
 def ignored_below(work_tree: Path, paths: Collection[Path]) -> set[Path]:
@@ -133,18 +130,29 @@ def ignored_below(work_tree: Path, paths: Collection[Path]) -> set[Path]:
     if checkout_of(work_tree) != work_tree:
         return ignored_by_rules(work_tree, paths, [])
     # Without `./`, git would take a leading colon for the start of a pattern.
-    path_by_name = {b"./" + os.fsencode(path.relative_to(work_tree).as_posix()): path for path in paths}
+    path_by_name: dict[bytes, Path] = {}
+    for folder, siblings in by_parent(paths).items():
+        prefix = name_prefix(folder, work_tree)
+        path_by_name |= {os.fsencode(f"./{prefix}{path.name}"): path for path in siblings}
     try:
-        output = run(work_tree, "check-ignore", "--stdin", "-z", stdin=b"\0".join(path_by_name), good_statuses=(0, 1))
+        # Git ignores no tracked file, but `check-ignore` searches the whole index for each name.
+        tracked_names = run(work_tree, "ls-files", "-z").split(b"\0") if len(paths) > FEW_PATHS else []
+        names = path_by_name.keys() - {b"./" + name for name in tracked_names}
+        output = run(work_tree, "check-ignore", "--stdin", "-z", stdin=b"\0".join(names), good_statuses=(0, 1))
     except GitError as error:
         say_once(f"bookstitch: every file that matches a rule of .gitignore counts as ignored, because {error}\n")
         return ignored_by_rules(work_tree, paths, [work_tree / ".git" / "info" / "exclude", users_ignore_file(work_tree)])
     return {path_by_name[name] for name in output.split(b"\0") if name}
 
 
+def name_prefix(folder: Path, top: Path) -> str:
+    """Return how the names in a folder begin, if they count from ``top``: "data/raw/", or nothing."""
+    return "".join(f"{step}/" for step in folder.relative_to(top).parts)
+
+
 def refuse_utf_16(work_tree: Path, paths: Collection[Path]) -> None:
     """Raise `BookError` for a `.gitignore` above these paths that Windows PowerShell's `>` has written. Git skips its rules."""
-    folders = {folder for parent in {path.parent for path in paths} for folder in (parent, *parent.parents)}
+    folders = {folder for parent in by_parent(paths) for folder in (parent, *parent.parents)}
     for rule_file in sorted(folder / ".gitignore" for folder in folders if folder.is_relative_to(work_tree)):
         with suppress(OSError):
             if b"\0" in rule_file.read_bytes():
@@ -166,13 +174,16 @@ def users_ignore_file(work_tree: Path) -> Path:
 def ignored_by_rules(work_tree: Path, paths: Iterable[Path], outer_rule_files: list[Path]) -> set[Path]:
     """Return the paths that any of their `.gitignore` files matches, or any of ``outer_rule_files``."""
     rules_in = cache(read_rules)
-    ignored_paths = set()
-    for path in paths:
-        ending = "/" if os.path.isdir(path) else ""
-        rule_files = [(folder, folder / ".gitignore") for folder in path.parents if folder.is_relative_to(work_tree)]
+    ignored_paths: set[Path] = set()
+    for parent, siblings in by_parent(paths).items():
+        rule_files = [(folder, folder / ".gitignore") for folder in (parent, *parent.parents) if folder.is_relative_to(work_tree)]
         rule_files += [(work_tree, rule_file) for rule_file in outer_rule_files]
-        if any(rules_in(rule_file).match_file(path.relative_to(folder).as_posix() + ending) for folder, rule_file in rule_files):
-            ignored_paths.add(path)
+        unmatched_paths = {path.name + ("/" if os.path.isdir(path) else ""): path for path in siblings}
+        for folder, rule_file in rule_files:
+            prefix = name_prefix(parent, folder)
+            for name in list(unmatched_paths):
+                if rules_in(rule_file).match_file(prefix + name):
+                    ignored_paths.add(unmatched_paths.pop(name))
     return ignored_paths
 
 

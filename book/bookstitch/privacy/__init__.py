@@ -15,6 +15,7 @@ from pathlib import Path
 
 from bookstitch import git
 from bookstitch.config.settings import Settings
+from bookstitch.files import behind_links, is_inside
 
 # Each reason completes the sentence "It is not published, because ...".
 CHOSEN = "bookstitch_private names it"
@@ -39,14 +40,15 @@ def why_private(settings: Settings, paths: Iterable[Path]) -> dict[Path, str]:
     reason_by_path = {}
     paths_by_home: dict[Path, list[Path]] = defaultdict(list)
     reason_by_place = dict.fromkeys(homes, "")
+    linked_paths = behind_links(paths)
     for path in paths:
         reason = reason_in_place(settings, path, reason_by_place)
-        if not reason and os.path.realpath(path) != str(path):
+        if not reason and path in linked_paths:
             reason = reason_in_place(settings, real_path(settings, path), reason_by_place)
         if reason:
             reason_by_path[path] = reason
         else:
-            paths_by_home[next(filter(path.is_relative_to, homes))].append(path)
+            paths_by_home[next(home for home in homes if is_inside(path, home))].append(path)
     for home, home_paths in paths_by_home.items():
         reason_by_path |= dict.fromkeys(git.ignored(home_paths, home), IGNORED)
     return reason_by_path
@@ -67,7 +69,7 @@ def real_path(settings: Settings, path: Path) -> Path:
 
 def reason_in_place(settings: Settings, path: Path, reason_by_place: dict[Path, str]) -> str:
     """Return why a path is private whatever git says, or an empty string."""
-    if longest_match(settings, settings.private, path):
+    if settings.private and longest_match(settings, settings.private, path):
         return CHOSEN
     return settings.withheld.get(path) or reason_of_place(path, reason_by_place)
 
@@ -75,7 +77,7 @@ def reason_in_place(settings: Settings, path: Path, reason_by_place: dict[Path, 
 def reason_of_place(path: Path, reason_by_place: dict[Path, str]) -> str:
     """Return why its name or its folders make a path private. ``reason_by_place`` starts with the homes, and keeps each answer."""
     if path not in reason_by_place:
-        reason = OUTSIDE if path == path.parent else reason_of_place(path.parent, reason_by_place)
+        reason = reason_of_place(path.parent, reason_by_place) if path.name else OUTSIDE
         if reason != OUTSIDE and serves_grading(path):
             reason = GRADING
         reason_by_place[path] = reason or (HIDDEN if path.name.startswith(".") or EDITORS_COPY.fullmatch(path.name) else "")

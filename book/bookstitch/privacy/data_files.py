@@ -15,7 +15,7 @@ from pathlib import Path
 from bookstitch import privacy
 from bookstitch.caching import store
 from bookstitch.config.settings import Settings
-from bookstitch.files import files
+from bookstitch.files import files, is_inside
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.results import Result
 from bookstitch.privacy import import_path
@@ -87,9 +87,10 @@ def files_named_in(settings: Settings, result: Result, sources: Iterable[str]) -
                     unexplained_folders.add(named_folder)
         for named_folder in unexplained_folders:
             found_paths |= files_guessed_in(folder, named_folder, code)
-        if found_paths <= paths:
-            return paths
+        new_modules = named_files.modules_among(found_paths - paths)
         paths |= found_paths
+        if not new_modules:  # another round would read the same code
+            return paths
 
 
 def without_comments(source: str) -> str:
@@ -170,13 +171,13 @@ def mentioned_files(paths: Iterable[Path], sources: Iterable[str], top: Path) ->
 
 
 def module_sources(paths: Iterable[Path]) -> list[str]:
-    return [path.read_text("utf-8-sig", "replace") for path in sorted(paths) if path.suffix == ".py"]
+    return [path.read_text("utf-8-sig", "replace") for path in named_files.modules_among(paths)]
 
 
 def withheld_files(settings: Settings, paths: Collection[Path]) -> dict[Path, str]:
     """Return the files that a browser does not get, each with the reason: the private ones, and those beyond its layout."""
     book_folders = (settings.root, settings.notebooks)
-    outside_paths = [path for path in paths if not any(map(path.is_relative_to, book_folders))]
+    outside_paths = [path for path in paths if not any(is_inside(path, folder) for folder in book_folders)]
     return privacy.why_private(settings, paths) | dict.fromkeys(outside_paths, privacy.OUTSIDE)
 
 

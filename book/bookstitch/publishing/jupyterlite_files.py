@@ -31,9 +31,10 @@ def lay_out(settings: Settings, results: Collection[Result]) -> Layout:
     chapter_files: set[Path] = set()
     demo_files = files_beside_demos(settings)
     warnings = []
+    verdicts: dict[Path, str] = {}
     reasons = [(path, "in JupyterLite, with the folder of demos") for path in sorted(demo_files)]
     for result in results:
-        paths, missing_files = files_of(settings, result)
+        paths, missing_files = files_of(settings, result, verdicts)
         problems = [] if needs_processes(result.demo) else data_files.describe_withheld(settings, missing_files)
         reasons.append((result.demo.path, "in JupyterLite"))
         reasons += [(path, f"in JupyterLite, for {settings.name(result.demo.path)}") for path in sorted(paths)]

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from bookstitch import privacy
 from bookstitch.assignments.public_version import is_assignment
 from bookstitch.config.settings import Settings, importable_from
-from bookstitch.files import PAGE_SUFFIXES, files
+from bookstitch.files import PAGE_SUFFIXES, by_parent, files
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import is_numbered_notebook
 from bookstitch.notebooks.results import Result
@@ -40,31 +40,38 @@ def files_beside_demos(settings: Settings) -> set[Path]:
 
 def without_stores_of_builds(settings: Settings, paths: set[Path]) -> set[Path]:
     """Leave out the stores that runs have made. With one of those, a reader's first run would be a replay."""
-    folders = {folder for folder in {path.parent for path in paths} if stores.is_store_folder(folder, {})}
+    paths_by_folder = by_parent(paths)
+    folders = {folder for folder in paths_by_folder if stores.is_store_folder(folder, {})}
     made_files = {path for path, product in products.load(settings).items() if product.is_made} if folders else set()
     made_folders = {folder for folder in folders if made_files.issuperset(stores.first_files(folder))}
-    return {path for path in paths if path.parent not in made_folders}
+    return paths.difference(*(paths_by_folder[folder] for folder in made_folders))
 
 
 def with_whole_stores(paths: set[Path]) -> set[Path]:
     """Add the other files of each store that has one among these paths, and leave out those that describe the author's machine."""
     store_paths: set[Path] = set()
-    for store in filter(None, {stores.store_of(path, {}) for path in paths}):
+    for store in set(stores.stores_among(paths, {}).values()):
         store_paths |= set(filter(Path.is_file, {store, *stores.engine_files(store, ())}))
     return (paths | store_paths) - {path for path in store_paths if MACHINE_FILE.fullmatch(path.name)}
 
 
 def without_torn_stores(paths: set[Path], withheld_paths: Collection[Path]) -> set[Path]:
     """Leave out the withheld files, and the rest of their stores. A store that lacks a file has lost data, or does not open."""
-    torn_stores = {stores.store_of(path, {}) for path in withheld_paths} - {None}
-    return {path for path in paths.difference(withheld_paths) if not torn_stores or stores.store_of(path, {}) not in torn_stores}
+    torn_stores = set(stores.stores_among(withheld_paths, {}).values())
+    store_by_path = stores.stores_among(paths, {}) if torn_stores else {}
+    return paths.difference(withheld_paths, (path for path, store in store_by_path.items() if store in torn_stores))
 
 
-def files_of(settings: Settings, result: Result) -> tuple[set[Path], dict[Path, str]]:
-    """Return a notebook's public files, and the withheld files that it needs, each with why it is withheld."""
+def files_of(settings: Settings, result: Result, verdicts: dict[Path, str]) -> tuple[set[Path], dict[Path, str]]:
+    """Return a notebook's public files, and the withheld files that it needs, each with why it is withheld.
+
+    Lessons share their data, so ``verdicts`` keeps each file's reason for the next notebook. A public file's is empty.
+    """
     used_files = files_used_by(settings, result)
     paths = with_whole_stores(used_files.paths)
-    withheld_files = data_files.withheld_files(settings, paths)
+    new_paths = paths.difference(verdicts)
+    verdicts |= dict.fromkeys(new_paths, "") | data_files.withheld_files(settings, new_paths)
+    withheld_files = {path: reason for path, reason in verdicts.items() if reason and path in paths}
     needed_paths = with_whole_stores(used_files.needed)
     needed_paths |= {path for path in used_files.named if withheld_files.get(path) == privacy.OUTSIDE}
     missing_files = {path: reason for path, reason in withheld_files.items() if path in needed_paths}
@@ -114,4 +121,9 @@ def modules_on_path(settings: Settings, result: Result, brought_paths: set[Path]
 
 
 def by_relative_path(paths: Iterable[Path], top_folder: Path) -> dict[Path, Path]:
-    return {path.relative_to(top_folder): path for path in paths if path.is_relative_to(top_folder)}
+    path_by_name: dict[Path, Path] = {}
+    for folder, siblings in by_parent(paths).items():
+        if folder.is_relative_to(top_folder):
+            relative_folder = folder.relative_to(top_folder)
+            path_by_name |= {relative_folder / path.name: path for path in siblings}
+    return path_by_name

@@ -17,9 +17,11 @@ from pathlib import Path
 
 from bookstitch.caching.file_tracer import FOLDER_SIGNS, LOG_SUFFIXES, files_of_shelf, is_engine_file, version_of
 from bookstitch.caching.traces import Version
+from bookstitch.files import by_parent
 
 FIRST_FILES = ("IDENTITY", "LOCK")  # an engine makes them with its folder
 CURRENT = "CURRENT"  # an engine replaces it whenever it opens the store for writing
+SIGN_ENDINGS = tuple(map(str.upper, (CURRENT, ".dir", *LOG_SUFFIXES)))  # each store has such a file; some systems ignore case
 ENGINE_SUFFIXES = (*LOG_SUFFIXES, "-shm")
 ENGINE_SUFFIX = re.compile(f"({'|'.join(map(re.escape, ENGINE_SUFFIXES))})$")
 
@@ -46,6 +48,27 @@ def store_of(path: Path, earlier_versions: Mapping[Path, Version]) -> Path | Non
     logs = [Path(database + suffix) for suffix in LOG_SUFFIXES]
     log_versions = filter(None, [*map(version_of, logs), *map(earlier_versions.get, logs)])
     return Path(database) if any(size for size, _ in log_versions) else None
+
+
+def stores_among(paths: Iterable[Path], earlier_versions: Mapping[Path, Version]) -> dict[Path, Path]:
+    """Return `store_of` for each of these files that has a store. A folder without a sign of one is looked at only once."""
+    earlier_folders = {path.parent for path in earlier_versions if is_sign(path.name)}
+    doubtful_paths: list[Path] = []
+    for folder, siblings in by_parent(paths).items():
+        if folder in earlier_folders or may_hold_store(folder):
+            doubtful_paths += siblings
+    return {path: store for path in doubtful_paths if (store := store_of(path, earlier_versions))}
+
+
+def is_sign(file_name: str) -> bool:
+    return file_name.upper().endswith(SIGN_ENDINGS)
+
+
+def may_hold_store(folder: Path) -> bool:
+    try:
+        return any(map(is_sign, os.listdir(folder)))  # noqa: PTH208 (a `Path` for each file is slow)
+    except OSError:
+        return True
 
 
 def whole_of(path: Path, earlier_versions: Mapping[Path, Version]) -> Path:
