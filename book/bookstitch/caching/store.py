@@ -181,7 +181,8 @@ def is_authors_path(settings: Settings, path: Path, foreign_prefixes: tuple[str,
     slashed_path = f"{path.as_posix()}/"
     slashed_root = f"{settings.root.as_posix()}/"
     prefixes = foreign_prefixes or foreign_folders(settings)
-    if slashed_path.startswith(slashed_root):  # the book itself may lie in a folder of the system
+    # The book itself may lie in a folder of the system.
+    if slashed_root.startswith(prefixes) and slashed_path.startswith(slashed_root):
         prefixes = tuple(prefix for prefix in prefixes if not slashed_root.startswith(prefix))
     return not slashed_path.startswith(prefixes)
 

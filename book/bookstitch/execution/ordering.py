@@ -102,6 +102,8 @@ def is_affected(settings: Settings, result: Result, new_names: set[str]) -> bool
 
 def overwriters(settings: Settings, readers: list[Result], earlier_chapters: list[Result]) -> list[Result]:
     """Return the earlier chapters that have to run first, because they change or make files that the readers use."""
+    if not earlier_chapters:
+        return []
     needed_names = {name for reader in readers for name in names_used_by(settings, reader)}
     if not needed_names:
         return []

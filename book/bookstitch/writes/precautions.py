@@ -32,8 +32,8 @@ def take(watch: RunWatch) -> None:
     authors_versions = {
         path: version for path, version in watch.versions_before.items() if version and watch.verdicts.may_be_authors(path, version)
     }
-    named_stores = {stores.store_of(path, {}) for path in watch.named_files} if watch.writes.exist else set()
-    store_files = {part for named_store in named_stores if named_store for part in stores.parts_of(named_store)}
+    named_stores = set(stores.stores_among(watch.named_files, {}).values()) if watch.writes.exist else set()
+    store_files = {part for named_store in named_stores for part in stores.parts_of(named_store)}
     certain_files = (watch.targets & authors_versions.keys()) | store_files
     originals.copy_in_advance({path: version_of(path) for path in certain_files}, are_at_risk=True)
 

@@ -56,7 +56,7 @@ class RunRecord:
 
     def add_reused_products(self) -> None:
         """Code may skip a download, or any other write, if it finds the file from its last run."""
-        for path in (*self.watch.named_files, *self.watch.trace.first_reads):
+        for path in filter(self.watch.originals.products.get, (*self.watch.named_files, *self.watch.trace.first_reads)):
             product = self.watch.originals.product_at(path, version_of(path))
             if product and product.notebook == self.watch.demo.key and product.is_made:
                 self.made_files.add(path)

@@ -121,7 +121,7 @@ class RunWatch:
         self.command_files |= self.files_called(WORD.findall("\n".join(self.writes.hidden)), versions)
         names = {name for source in self.sources for name in named_files.names_in(source)}
         self.named_files |= self.targets | self.command_files | self.files_called(names, versions)
-        return versions | {path: version_of(path) for path in self.named_files}
+        return versions | {path: version_of(path) for path in self.named_files - versions.keys()}
 
     def files_called(self, names: Iterable[str], book_files: Iterable[Path]) -> set[Path]:
         """Return the files that these names may stand for. A name that leads nowhere may count from another folder."""
@@ -175,8 +175,9 @@ class RunWatch:
 
     def may_have_missed_edit(self, path: Path) -> bool:
         """Whether the author has saved a file that the run may have read unseen."""
-        is_edited = path not in self.changes and self.versions_before.get(path) not in (None, version_of(path))
-        return is_edited and self.is_blind
+        if not self.is_blind or path in self.changes:
+            return False
+        return self.versions_before.get(path) not in (None, version_of(path))
 
     def version_before_write(self, path: Path) -> Version:
         """Return what a traced write has replaced. Native code or the author may have written that earlier in the run."""
@@ -208,7 +209,7 @@ class RunWatch:
 
     def find_stores(self) -> None:
         used_paths = {*self.trace.first_reads, *self.trace.first_writes, *self.named_files}
-        self.used_stores = set(filter(None, (stores.store_of(path, self.earlier_versions) for path in used_paths)))
+        self.used_stores = set(stores.stores_among(used_paths, self.earlier_versions).values())
         for used_store in self.used_stores:
             paths = stores.engine_files(used_store, self.earlier_versions).union(stores.parts_of(used_store))
             if not self.has_written_store(paths):
