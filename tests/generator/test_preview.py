@@ -10,6 +10,7 @@ import threading
 import time
 import urllib.request
 from contextlib import contextmanager
+from types import SimpleNamespace
 
 import pytest
 from bookmaker import code, markdown, marker, printed, ran
@@ -173,3 +174,20 @@ def test_the_preview_does_not_wait_for_the_name_of_the_machine(course, monkeypat
     monkeypatch.setattr(socket, "getfqdn", pytest.fail)
     with preview.listen(preview.Preview(course.root, verbose=False), 0) as server:
         assert server.server_port == server.socket.getsockname()[1]
+
+
+@pytest.mark.parametrize(("look_s", "rest_s"), [(0.001, 0.2), (0.05, 1.0), (3.0, 2.0)])
+def test_preview_rests_longer_after_a_costly_look_but_at_most_two_seconds(course, monkeypatch, look_s, rest_s):
+    book_preview = preview.Preview(course.root, verbose=False)
+    rests = []
+
+    def stop_at_first_rest(seconds):
+        rests.append(seconds)
+        raise KeyboardInterrupt
+
+    book_preview.mtimes = preview.modification_times([course.root])
+    monkeypatch.setattr(book_preview, "update", lambda: None)
+    monkeypatch.setattr(preview, "time", SimpleNamespace(thread_time=iter([0, look_s]).__next__, sleep=stop_at_first_rest))
+    with pytest.raises(KeyboardInterrupt):
+        book_preview.keep_building()
+    assert rests == [rest_s]

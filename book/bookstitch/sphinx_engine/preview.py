@@ -10,6 +10,7 @@ import contextlib
 import functools
 import json
 import math
+import os
 import re
 import signal
 import socketserver
@@ -23,7 +24,7 @@ from typing import Any
 
 from bookstitch.config.settings import Settings
 from bookstitch.execution.passes import RUNS_MAX
-from bookstitch.files import PAGE_SUFFIXES, files, modified_ns
+from bookstitch.files import PAGE_SUFFIXES, listings, modified_ns
 from bookstitch.notebooks.discovery import NOTEBOOK_SIGNS
 from bookstitch.problems import BookError
 from bookstitch.sphinx_engine import drafts
@@ -32,6 +33,8 @@ from bookstitch.stitching.build_state import DRAFT
 from bookstitch.writes import restore
 
 POLL_S = 0.2
+REST_PER_LOOK = 20  # beside a large data set, the preview rests this many times as long as a look at the files takes
+REST_S_MAX = 2.0
 STATUS = "/_bookstitch/status"
 LOOPBACK_HOST = re.compile(r"(127\.0\.0\.1|localhost|\[::1\])(:\d+)?", re.IGNORECASE)
 SCRIPT = Path(__file__).parents[1] / "static" / "preview.js"
@@ -80,14 +83,15 @@ class Preview:
         self.site = root / "_build" / "html"  # the folder that is served: the site, or a draft
         self.status = {"build": "", "problems": "", "activity": "Building the book…"}  # what the pages' script asks for
         self.watched_paths = {root}
-        self.mtimes: dict[Path, int] = {}  # of the watched files, when the pages were last read
+        self.mtimes: dict[str, int] = {}  # of the watched files, when the pages were last read
+        self.rest_s = POLL_S  # between two looks at those files
 
     def keep_building(self) -> None:
         """Build, wait for a change, and repeat."""
         changed_in_last_build: set[Path] = set()
         while True:
             self.update()
-            mtimes_after = modification_times(self.watched_paths)
+            mtimes_after = self.look_at_files()
             changed_in_build = changed_paths(self.mtimes, mtimes_after)
             # Data that changes during two builds in a row is written by the build, which must not keep triggering itself.
             edited_paths = {
@@ -95,8 +99,16 @@ class Preview:
             }
             changed_in_last_build = changed_in_build
             while not edited_paths:
-                time.sleep(POLL_S)
-                edited_paths = changed_paths(mtimes_after, modification_times(self.watched_paths))
+                time.sleep(self.rest_s)
+                edited_paths = changed_paths(mtimes_after, self.look_at_files())
+
+    def look_at_files(self) -> dict[str, int]:
+        """Return the `modification_times` of the watched files, and choose the rest before the next look."""
+        start_s = time.thread_time()
+        mtimes = modification_times(self.watched_paths)
+        look_s = time.thread_time() - start_s
+        self.rest_s = min(max(POLL_S, REST_PER_LOOK * look_s), REST_S_MAX)
+        return mtimes
 
     def update(self) -> None:
         """Run the notebooks that are due, and write the site."""
@@ -125,9 +137,9 @@ class Preview:
         first_draft_time = time.monotonic() + DRAFT_DELAY_S
         drafted_data: set[Path] = set()  # each starts only one draft, since a notebook may keep writing it
         with contextlib.closing(Job(run_notebooks, self.root)) as job:
-            while not job.wait(POLL_S):
+            while not job.wait(self.rest_s):
                 self.status.update(activity=f"Running {job.progress or 'the notebooks'}… Pages may show saved outputs meanwhile.")
-                changed_files = changed_paths(self.mtimes, modification_times(self.watched_paths))
+                changed_files = changed_paths(self.mtimes, self.look_at_files())
                 edited_paths = changed_files - drafted_data - restore.in_flux(settings)
                 if not edited_paths and time.monotonic() < first_draft_time:
                     continue
@@ -170,13 +182,17 @@ def is_superseded(due_code: dict[str, str], draft: Outcome) -> bool:
     return draft.has_succeeded and not due_code.items() <= draft.all_code.items()
 
 
-def modification_times(watched_paths: Iterable[Path]) -> dict[Path, int]:
-    paths = (path for watched_path in watched_paths for path in files(watched_path))
-    return {path: modified_ns(path) for path in paths if not path.name.startswith(".") or path.name == ".gitignore"}
+def modification_times(watched_paths: Iterable[Path]) -> dict[str, int]:
+    """Return the time of each file by its full name. A `Path` for each would double the cost of a look."""
+    entries: list[Path | os.DirEntry[str]] = []
+    for top in watched_paths:
+        entries += [top] if top.is_file() else (entry for _, folder_entries in listings(top) for entry in folder_entries)
+    watched_entries = (entry for entry in entries if not entry.name.startswith(".") or entry.name == ".gitignore")
+    return {os.fspath(entry): modified_ns(entry) for entry in watched_entries}
 
 
-def changed_paths(mtimes_before: dict[Path, int], mtimes_after: dict[Path, int]) -> set[Path]:
-    return {path for path, _ in mtimes_before.items() ^ mtimes_after.items()}
+def changed_paths(mtimes_before: dict[str, int], mtimes_after: dict[str, int]) -> set[Path]:
+    return {Path(name) for name, _ in mtimes_before.items() ^ mtimes_after.items()}
 
 
 def print_line(text: str) -> None:
