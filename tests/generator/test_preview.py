@@ -176,8 +176,8 @@ def test_the_preview_does_not_wait_for_the_name_of_the_machine(course, monkeypat
         assert server.server_port == server.socket.getsockname()[1]
 
 
-@pytest.mark.parametrize(("look_s", "rest_s"), [(0.001, 0.2), (0.05, 1.0), (3.0, 2.0)])
-def test_preview_rests_longer_after_a_costly_look_but_at_most_two_seconds(course, monkeypatch, look_s, rest_s):
+@pytest.mark.parametrize(("look_s", "rest_s"), [(0.001, 0.2), (0.125, 1.875), (3.0, 4.0)])
+def test_preview_rests_longer_after_a_costly_look_but_at_most_four_seconds(course, monkeypatch, look_s, rest_s):
     book_preview = preview.Preview(course.root, verbose=False)
     rests = []
 

@@ -33,8 +33,8 @@ from bookstitch.stitching.build_state import DRAFT
 from bookstitch.writes import restore
 
 POLL_S = 0.2
-REST_PER_LOOK = 20  # beside a large data set, the preview rests this many times as long as a look at the files takes
-REST_S_MAX = 2.0
+REST_PER_LOOK = 15  # beside a large data set, the preview rests this many times as long as a look at the files takes
+REST_S_MAX = 4.0
 STATUS = "/_bookstitch/status"
 LOOPBACK_HOST = re.compile(r"(127\.0\.0\.1|localhost|\[::1\])(:\d+)?", re.IGNORECASE)
 SCRIPT = Path(__file__).parents[1] / "static" / "preview.js"
