@@ -79,6 +79,8 @@ class Lookups(Run):
                     if isinstance(text, str) and any(node in text for node in nodes):
                         places[frame.f_code, type(result)].append((result, text))
 
+        if sys.getprofile() is not None:  # the reader's own profiler could not be put back
+            return []
         sys.setprofile(record)
         try:
             self.owners(nodes, 1, [])
