@@ -24,6 +24,7 @@ WIDTHS = [360, 390]
 CHAPTERS = "book/chapters"
 BREAK_IT = f"{CHAPTERS}/06-break-it.html"
 EDITABLE_PAGE = f"{CHAPTERS}/bookstitch/editable-cells.html"
+FIGURE_PAGE = f"{CHAPTERS}/bookstitch/live-figures.html"
 FIGURES = [(path, options["name"]) for path, figures in live_figures().items() for options in figures]
 MINE = "print('an hour of work')"
 
@@ -193,6 +194,43 @@ def test_no_button_moves_while_a_figure_plays(phone, path, name):
         assert figure.evaluate(BAD_LABELS) == []
 
 
+def start_other_figure(page, source):
+    """Play the class `Other` of this source in the frame of the manual's sample."""
+    program = f"import sys, types\nsys.modules['other'] = other = types.ModuleType('other')\nexec({source!r}, vars(other))"
+    page.evaluate("told => livePython.ask(told)", {"op": "judge", "judge": "builtins.exec", "exercise": program, "files": {}})
+    page.locator(".live-picture").evaluate("picture => { picture.dataset.figure = 'other.Other'; }")
+    return start(page, "rectangles")
+
+
+OTHER_FIGURE = """
+from bookstitch.stage import Button, Figure
+class Other(Figure):
+    lines = 3
+    def buttons(self): return [Button("t", "Draw" if self.lines == 3 else "Put the last card back on the pile")]
+    def do(self, what): self.lines = 63 - self.lines
+    def picture(self): return "<div>x</div>" * self.lines
+"""
+
+
+def test_a_picture_that_shrinks_again_is_in_view_and_a_long_label_gets_room(phone):
+    page = phone(FIGURE_PAGE, width=1200)
+    figure = start_other_figure(page, OTHER_FIGURE)
+    figure.get_by_role("button", name="Draw").tap()
+    put_back = figure.get_by_role("button", name="Put the last")
+    assert put_back.bounding_box()["height"] < 50
+    put_back.tap()
+    figure.get_by_role("button", name="Draw").wait_for()
+    expect(figure.get_by_role("img", name="Twelve tiles in rows")).to_be_in_viewport(ratio=1)  # without a caption, it keeps `alt`
+
+
+def test_a_picture_that_grows_by_itself_does_not_scroll_the_page_away(phone):
+    page = phone(FIGURE_PAGE, width=1200)
+    figure = start_other_figure(page, f"{OTHER_FIGURE}    def advance(self, to_ms): self.lines = 3 + min(to_ms // 100, 30)")
+    first_top = page.evaluate("scrollY")
+    figure.locator(".live-picture > div").nth(32).wait_for()
+    assert page.evaluate("scrollY") - first_top <= 100
+
+
 @pytest.mark.parametrize("language", ["de", "fr", "es", "ja"])
 def test_no_translated_button_moves(phone, language):
     catalog = catalogs.read_translations(catalogs.LOCALES / language / "LC_MESSAGES/bookstitch.po", REPOSITORY)
@@ -264,7 +302,7 @@ def test_undo_takes_back_the_last_move_and_not_the_choice_of_a_node(phone):
 
 
 def test_a_pictures_label_follows_the_picture(phone):
-    figure = start(phone(f"{CHAPTERS}/bookstitch/live-figures.html"), "rectangles")
+    figure = start(phone(FIGURE_PAGE), "rectangles")
     figure.get_by_role("button", name="Wider").tap()
     figure.get_by_role("img", name="Rows of 6 leave 0 over.").wait_for()
 
@@ -278,7 +316,7 @@ def test_a_figure_says_that_its_time_has_stopped_until_it_is_reset(phone):
 
 def test_a_figure_says_that_it_takes_no_more_actions(phone):
     trail = ".".join(["0wider"] * (ACTIONS_MAX - 1))
-    figure = start(phone(f"{CHAPTERS}/bookstitch/live-figures.html#rectangles?do={trail}"), "rectangles")
+    figure = start(phone(f"{FIGURE_PAGE}#rectangles?do={trail}"), "rectangles")
     assert figure.get_by_role("status").inner_text() == ""
     figure.get_by_role("button", name="Narrower").tap()
     figure.get_by_text("has reached its limit").wait_for()
@@ -378,12 +416,19 @@ def test_python_outlives_a_quiet_minute_once_it_has_arrived(phone):
     assert page.evaluate("!!livePython.currentWorker()")
 
 
-@pytest.mark.parametrize("code", ["import wave", "try:\n    import wave\nexcept ImportError:\n    pass"], ids=["plain", "caught"])
-def test_a_module_that_does_not_arrive_is_not_blamed_on_the_code(phone, connection, code):
+def test_code_that_can_do_without_a_module_runs_without_a_connection(phone, connection):
+    cell = phone(EDITABLE_PAGE, home=connection.home).locator(".bookstitch-editable")
+    cell.get_by_role("textbox").fill("try:\n    import wave\nexcept ImportError:\n    print('no sound')")
+    connection.doomed = "on-demand/"
+    cell.get_by_role("button", name="Run").tap()
+    expect(cell.locator(".editable-output")).to_have_text("no sound", timeout=START_MS)
+
+
+def test_a_module_that_does_not_arrive_is_not_blamed_on_the_code(phone, connection):
     page = phone(EXERCISE_PAGE, home=connection.home)
     box = page.locator(".exercise").first
     editor = box.get_by_role("textbox")
-    editor.fill(f"{code}\n{editor.input_value()}")
+    editor.fill(f"import wave\n{editor.input_value()}")
     connection.doomed = "on-demand/"
     box.get_by_role("button", name="Check").tap()
     box.get_by_text(ADVICE).wait_for()

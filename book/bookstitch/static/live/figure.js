@@ -5,6 +5,7 @@
   const { ask, explain, currentWorker, progress, make, translate } = livePython;
   const figures = new Map();
   const TICK_MS = 50, BEHIND_MS = 250;                 // between two pictures; the most that time jumps when Python is slow
+  const GIVE_PX = 100;                                 // the most room that stays empty, and that time alone may scroll the page by
 
   // --- a picture is changed in place: surviving elements keep focus and transitions. Equal `data-key`s are the same element.
   const key = (node) => node.nodeType === 1 ? node.getAttribute("data-key") : null;
@@ -28,8 +29,14 @@
   }
 
   function relabel({ firstChild: shown }, label) {     // "node-3" is not broken at its hyphen
-    if (shown.textContent === label) return;
     shown.replaceChildren(...label.split(/(\w+-\d+)/).map((part, at) => at % 2 ? make("span", { class: "live-word" }, part) : part));
+  }
+
+  function relabelInPlace(button, label) {             // it keeps its width, unless the label would make it taller
+    const height = button.offsetHeight;
+    if (height > 1) button.style.setProperty("--kept-width", getComputedStyle(button).width);
+    relabel(button, label);
+    if (button.offsetHeight > height) button.style.removeProperty("--kept-width");
   }
 
   class Live {
@@ -39,8 +46,9 @@
       this.said = box.querySelector(".live-said");
       this.given = this.picture.dataset;               // figure, seed, run, size, paused
       this.seed = +this.given.seed;
-      this.title = box.querySelector(".live-title").textContent;
+      this.alt = this.picture.getAttribute("aria-label");
       this.spareRoom = 0;                              // in pixels, below the picture
+      this.scrollAllowance = 0;                        // the pixels by which time may yet scroll the page, until the next press
       this.bar = make("div", { class: "live-bar" });
       this.start = this.button("run", this.given.run, "", "primary");
       this.note = make("small", { role: "status" }, translate("Loads Python into this page: {size}, once", { size: this.given.size }));
@@ -51,7 +59,7 @@
       box.append(this.goals);
       box.tabIndex = -1;
       box.setAttribute("role", "group");
-      box.setAttribute("aria-label", this.title);
+      box.setAttribute("aria-label", box.querySelector(".live-title").textContent);
       this.said.setAttribute("aria-live", "polite");
       box.addEventListener("click", ({ target }) => {
         const button = target.closest("button"), part = target.closest("[data-do]");
@@ -93,6 +101,7 @@
     }
 
     async press(what) {
+      this.scrollAllowance = GIVE_PX;
       this.say("");
       switch (what) {
         case "run": {
@@ -149,9 +158,7 @@
         const made = old.get(what) ?? this.button(what, label, key, look);
         old.delete(what);
         if (!made.isConnected) { if (buttons.some((each) => each.do === what)) this.common.before(made); else this.common.append(made); }
-        const isFirstChange = made.firstChild.textContent !== label && !made.style.length;
-        if (isFirstChange && made.offsetWidth > 1) made.style.setProperty("--first-width", getComputedStyle(made).width);
-        relabel(made, label);
+        if (made.firstChild.textContent !== label) relabelInPlace(made, label);
         made.className = look;
         if (!enabled && made === document.activeElement) this.box.focus({ preventScroll: true });
         made.disabled = !enabled;
@@ -168,8 +175,9 @@
     }
 
     // Makes a change that may alter the height of what is above the buttons, and keeps them under the reader's finger.
-    // Room that the figure gives up stays empty. If it needs more room than ever, the page scrolls.
-    holdingButtons(change) {
+    // A little room that the figure gives up stays empty. Beyond that the page scrolls,
+    // but not for ever after a picture that grows by itself.
+    holdingButtons(change, isByTime = false) {
       if (!this.isHeld) return change();
       const top = (element) => element.getBoundingClientRect().top;
       // On a phone the buttons may stick to the screen's edge. The goals never do, and so tell where the buttons belong.
@@ -178,10 +186,14 @@
       change();
       const growth = ownPlace() - top(this.picture) - oldHeight;
       if (Math.abs(growth) < 0.5) return;
-      this.spareRoom = Math.max(0, this.spareRoom - growth);
-      this.picture.style.marginBottom = `${this.spareRoom}px`;
+      this.spareRoom = Math.min(Math.max(0, this.spareRoom - growth), GIVE_PX);
+      this.picture.style.setProperty("--spare-room", `${this.spareRoom}px`);
       const wereInView = oldPlace > 0 && oldPlace < innerHeight, haveMoved = Math.abs(top(this.common) - oldPlace) > 0.5;
-      if (wereInView && haveMoved) scrollBy({ top: ownPlace() - oldPlace, behavior: "instant" });
+      if (!wereInView || !haveMoved) return;
+      const distance = ownPlace() - oldPlace;
+      if (isByTime) this.scrollAllowance -= Math.abs(distance);
+      const mayScroll = !isByTime || (this.scrollAllowance >= 0 && this.box.matches(":focus-within"));
+      if (mayScroll) scrollBy({ top: distance, behavior: "instant" });
     }
 
     // --- Python
@@ -213,7 +225,7 @@
         const { ok, edition } = await this.answer(told);
         const before = this.shown;
         this.edition = edition;
-        this.holdingButtons(() => this.show(ok));
+        this.holdingButtons(() => this.show(ok), told.op === "play");
         if (before?.over !== ok.over || before?.spent !== ok.spent) this.say("");
       } catch (error) {
         if (told.op === "open") throw error;
@@ -257,7 +269,7 @@
       drawn.innerHTML = shown.html;
       fill(this.picture, drawn.content);
       if (this.said.textContent !== shown.said) this.said.textContent = shown.said;
-      this.picture.setAttribute("aria-label", shown.said || this.picture.textContent.trim() || this.title);   // `alt` is about one moment
+      this.picture.setAttribute("aria-label", shown.said || this.alt);   // `alt` tells of the built picture only
       if (before && look(before) !== look(shown)) this.controls();
       shown.goals.forEach(({ words, reached, why }, at) => {   // once reached, a goal stays so, whatever is played next
         const line = this.goals.children[at] ?? this.goals.appendChild(make("li", {}, words));

@@ -86,6 +86,8 @@ let ready;
 onmessage = async ({ data }) => {
   const { id, told } = data;
   catalog = data.catalog ?? {};
+  const othersDownload = failedDownload;               // a figure may be answered while a cell awaits
+  failedDownload = undefined;
   let answer, reply;
   try {
     answer = await (ready ??= boot());
@@ -94,8 +96,9 @@ onmessage = async ({ data }) => {
     reply = describe(error);
     reply.isFatal ||= !answer;                         // a worker remembers a failed import, and would not try it again
   }
-  // The code saw only an ImportError. A verdict would blame the reader for it, and code that catches it gives another result.
-  if (failedDownload) reply = describe(failedDownload);
-  failedDownload = undefined;
+  // The code saw only an ImportError, and a verdict would blame the reader for it. But code may do well without that import.
+  const hasSucceeded = reply.ok && !reply.ok.failed && (reply.ok.outcome ?? "right") === "right";
+  if (failedDownload && !hasSucceeded) reply = describe(failedDownload);
+  failedDownload = othersDownload;
   postMessage({ id, ...reply });
 };
