@@ -1,6 +1,7 @@
 """A function's pydantic model is read at its workflow's turn, and is recorded only if that works."""
 
 import asyncio
+import decimal
 import gc
 
 import pydantic
@@ -101,3 +102,46 @@ async def test_a_model_that_is_refused_after_it_was_written_fails_the_step_of_a_
         await asyncio.sleep(60)
         await handle.resume()
         assert "it has expired" in await asyncio.wait_for(handle.result(), 60)
+
+
+class Bill(pydantic.BaseModel):
+    total: decimal.Decimal
+
+    @pydantic.field_validator("total")
+    @classmethod
+    def _drop_zeros(cls, total: decimal.Decimal) -> decimal.Decimal:
+        return total.normalize()  # this rounds to the context's precision
+
+
+@durable.function
+async def bill() -> Bill:
+    return Bill(total=decimal.Decimal("123456.78"))
+
+
+@durable.workflow
+async def collect_bills(ctx: Context) -> list[str]:
+    return [str((await ctx.call(bill)).total) for _ in range(20)]
+
+
+@durable.workflow
+async def do_nothing(ctx: Context) -> None:
+    pass
+
+
+@in_virtual_time
+async def test_a_validator_does_not_get_the_decimal_context_of_the_function_that_woke_its_turn() -> None:
+    @durable.function
+    async def submit_roughly() -> None:
+        with decimal.localcontext(prec=6):
+            for _ in range(50):
+                await runtime.submit(do_nothing)
+
+    @durable.workflow
+    async def report_roughly(ctx: Context) -> None:
+        await ctx.call(submit_roughly)
+
+    async with await open_node() as runtime:
+        report = await runtime.submit(report_roughly)
+        bills = await runtime.submit(collect_bills)
+        assert set(await bills.result()) == {"123456.78"}
+        await report.result()
