@@ -226,9 +226,12 @@ class TwoShops(Figure):
             words = ("−42" if work.step == "charge" else "sent") if work.is_new else "±0"
             if share > 0.075:
                 y = STEPS.index(work.step) * LANE_PX + 17
-                parts.append(tag("text", words, x=self._x(work.did), y=y, dx=4, class_="shop-tight" if share < 0.16 else None))
+                if share < 0.16:  # on a phone the words are wider than this part of the bar, and begin on the part before it
+                    parts.append(tag("text", words, x=self._x(end), y=y, dx=-3, text_anchor="end", class_="shop-tight"))
+                else:
+                    parts.append(tag("text", words, x=self._x(work.did), y=y, dx=4))
         if killed_at is not None:
-            parts.append(self._mark(work.step, killed_at, "M-5 -5L5 5M-5 5L5 -5", "shop-cross"))
+            parts.append(self._mark(work.step, killed_at, "M-4 -14l8 8m-8 0l8 -8", "shop-cross"))  # above the words
         return parts
 
     def _axis(self) -> Markup:
