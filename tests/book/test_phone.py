@@ -271,12 +271,13 @@ def test_an_unedited_cell_is_reset_without_a_question(phone):
 
 def test_stop_takes_no_other_buttons_place(phone):
     box = phone(EXERCISE_PAGE).locator(".exercise").first
-    box.get_by_role("textbox").fill("while True: pass")
-    again = box.get_by_role("button", name="Start again")
-    left = again.bounding_box()["x"]
+    box.page.context.route("**/live.json", lambda _route: None)  # Python never arrives, so "Stop" stays
     box.get_by_role("button", name="Check").tap()
-    box.get_by_role("button", name="Stop").wait_for()
-    assert again.bounding_box()["x"] == left
+    stop = box.get_by_role("button", name="Stop")
+    left = stop.bounding_box()["x"]
+    box.get_by_role("textbox").fill(MINE)
+    box.get_by_role("button", name="Start again").wait_for()
+    assert stop.bounding_box()["x"] == left
 
 
 def test_no_answer_of_a_quiz_is_a_link(site):
@@ -296,6 +297,15 @@ def test_undo_takes_back_the_last_move_and_not_the_choice_of_a_node(phone):
     undo.tap()
     figure.get_by_role("button", name="Kill node-2").wait_for()
     assert undo.is_disabled()
+
+
+def test_a_link_to_a_moment_shows_the_button_that_plays_it_and_back_returns_to_the_text(phone):
+    page = phone(BREAK_IT)
+    link = page.get_by_role("link", name="the same three power cuts")
+    link.tap()
+    expect(page.get_by_role("button", name="Play what this link holds")).to_be_in_viewport(ratio=1)
+    page.go_back()
+    expect(link).to_be_in_viewport()
 
 
 # --- what a figure says

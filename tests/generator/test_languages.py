@@ -74,7 +74,7 @@ def test_a_catalogue_has_every_message_with_its_placeholders_and_its_code(langua
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.name)
 def test_no_script_has_prose_outside_translate(path):
     source = re.sub(r"(?m)(^|\s)//\s.*", "", path.read_text("utf8"))
-    source = re.sub(r'\btranslate\("[^"]*"|(key [!=]==|value:) "\w+"|(?<=[ (])/[^\s/][^\n]*/[gms]*(?=[.,;)])', "", source)
+    source = re.sub(r'\btranslate\("[^"]*"|"Python"|(key [!=]==|value:) "\w+"|(?<=[ (])/[^\s/][^\n]*/[gms]*(?=[.,;)])', "", source)
     literals = [quoted or template for quoted, template in re.findall(r'"([^"\n]*)"|`([^`]*)`', source)]
     assert [literal for literal in literals if PROSE.search(re.sub(r"\$\{.*?\}", "", literal))] == []
 

@@ -79,7 +79,8 @@
       const given = new URLSearchParams(rest), number = (name) => Math.abs(parseInt(given.get(name))) || 0;
       this.linked = { trail: given.get("do") ?? "", until: number("at"), seed: number("seed") || this.seed, edition: given.get("v") };
       this.isHeld = false;                             // until the moment is shown, since holding would cut the scrolling short
-      this.box.scrollIntoView({ block: "center" });
+      const wouldHideStart = !this.shown && this.box.offsetHeight > innerHeight;
+      (wouldHideStart ? this.start : this.box).scrollIntoView({ block: "center" });
       if (this.shown) return this.press("run");
       relabel(this.start, translate("Play what this link holds"));
       this.start.focus({ preventScroll: true });
@@ -284,12 +285,16 @@
   function follow(hash) {
     const [name, rest] = hash.slice(1).split("?"), live = figures.get(name);
     if (live && rest) live.link(rest);
-    return live && rest;
   }
   for (const box of document.querySelectorAll(".live")) figures.set(box.id, new Live(box));
   for (const word of document.querySelectorAll("a[data-play]")) {
     word.hash = `${word.hash}?${word.dataset.play}`;
-    word.addEventListener("click", (event) => { if (!event.ctrlKey && !event.metaKey && follow(word.hash)) event.preventDefault(); });
+    word.addEventListener("click", (event) => {
+      if (event.ctrlKey || event.metaKey || !word.dataset.play) return;
+      event.preventDefault();
+      history.pushState(null, "", word.hash);          // so that the browser's Back returns to the text
+      follow(word.hash);
+    });
   }
   addEventListener("hashchange", () => follow(location.hash));
   follow(location.hash);

@@ -48,7 +48,7 @@ function download(address) {                           // an import cannot await
   try { request.send(); } catch { /* its status stays 0 */ }
   postMessage({ fetching: "" });
   if (request.status === 200) return new Uint8Array(request.response);
-  failedDownload = notLoaded(packageName ?? address.split("/").pop(), request.status);
+  failedDownload = notLoaded(packageName ?? (address.startsWith("on-demand/") ? "Python" : address.split("/").pop()), request.status);
   throw failedDownload;
 }
 
