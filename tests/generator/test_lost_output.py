@@ -235,16 +235,3 @@ def test_first_cell_waits_for_no_silence_and_later_messages_are_awaited(tmp_path
     assert project.executed() == (1, "late\n")
     assert timeouts_in_vain.count(0) == 1
     assert 0.2 not in timeouts_in_vain
-
-
-@pytest.mark.slow
-def test_plain_outputs_are_kept_without_a_check_against_the_schema(course: Lessons, monkeypatch: pytest.MonkeyPatch) -> None:
-    checked_types = []
-    monkeypatch.setattr("nbformat.v4.nbbase.validate", lambda _node, kind=None: checked_types.append(kind))
-    course.chapter("lab", code("print(1, flush=True)\ndisplay(2)\ndisplay({'application/json': {'a': 3}}, raw=True)"))
-    course.execute()
-    text, plain_display, _ = course.shown("lab")
-    assert text == {"output_type": "stream", "name": "stdout", "text": "1\n"}
-    assert plain_display == {"output_type": "display_data", "metadata": {}, "data": {"text/plain": "2"}}
-    assert "stream" not in checked_types
-    assert checked_types.count("display_data") == 1

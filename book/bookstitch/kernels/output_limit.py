@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
-from nbformat import from_dict
 from papermill.engines import Engine
 from papermill.log import logger
 
@@ -41,11 +40,6 @@ class LimitedClient(LateOutputClient):
         char_count = max(len(text), text.count("\n") * LINE_CHARS_MIN, rich_chars // RICH_OUTPUT_FACTOR, OUTPUT_CHARS_MIN)
         self.chars_by_cell[cell_index] += char_count
         if self.chars_by_cell[cell_index] <= self.limit_mb * 1_000_000:
-            is_for_widget = bool(self.output_hook_stack[msg["parent_header"].get("msg_id")])
-            is_only_appended = not (is_for_widget or display_id or self.clear_before_next_output)
-            if is_only_appended and (output := plain_output(msg)):
-                outs.append(output)
-                return output
             return super().output(outs, msg, display_id, cell_index)
         if (run := self.run_of(msg)) and run.has_ended:
             run.takes_late_output = False
@@ -56,19 +50,6 @@ class LimitedClient(LateOutputClient):
         if self.km.process_group:  # nbclient notices an exception here only once the cell has ended
             kill_process_group(self.km.process_group)
         raise TooMuchOutput
-
-
-def plain_output(message: dict[str, Any]) -> Any:
-    """Return a message's output if it is plainly valid, or None. nbclient's check against the schema is slow."""
-    output_type = message["msg_type"]
-    content = message["content"]
-    if output_type == "stream" and isinstance(content["name"], str) and isinstance(content["text"], str):
-        return from_dict({"output_type": output_type, "name": content["name"], "text": content["text"]})
-    if output_type == "display_data" and isinstance(content["metadata"], dict) and isinstance(content["data"], dict):
-        has_only_texts = all(isinstance(value, str) for value in content["data"].values())
-        output = {"output_type": output_type, "metadata": content["metadata"], "data": content["data"]}
-        return from_dict(output) if has_only_texts else None
-    return None
 
 
 class LimitedEngine(Engine):  # type: ignore[misc]
