@@ -47,6 +47,7 @@
       this.given = this.picture.dataset;               // figure, seed, run, size, paused
       this.seed = +this.given.seed;
       this.alt = this.picture.getAttribute("aria-label");
+      this.isHeld = false;                             // whether `holdingButtons` acts
       this.spareRoom = 0;                              // in pixels, below the picture
       this.scrollAllowance = 0;                        // the pixels by which time may yet scroll the page, until the next press
       this.bar = make("div", { class: "live-bar" });
@@ -128,8 +129,8 @@
       return !harms && !!this.picture.querySelector(`[data-do="${CSS.escape(what)}"]`);
     }
 
-    // Returns the trail's actions without the choices at its end. Only the figure can know that a part of its picture is no move:
-    // a square of a board is one.
+    // Returns the trail's actions without the choices at its end. This book's figures mark those parts of the picture, since
+    // other parts, such as the squares of a board, are moves.
     untilLastMove() {
       const choices = new Set([...this.picture.querySelectorAll(".live-choice")].map((part) => part.getAttribute("data-do")));
       const actions = this.shown.trail.split(".").filter(Boolean);
