@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import http.server
 import json
@@ -351,7 +352,7 @@ class Connection:
         self.doomed = None
         self.stalls = False
         self.has_struck = threading.Event()
-        self.has_ended = threading.Event()
+        self.has_hung_up = threading.Event()  # the browser, on a stalled transfer
 
     def handler(connection):  # noqa: N805
         class Handler(Quiet):
@@ -365,7 +366,9 @@ class Connection:
                 if is_doomed:
                     connection.has_struck.set()
                 if is_doomed and connection.stalls:
-                    connection.has_ended.wait()
+                    with contextlib.suppress(OSError):
+                        self.rfile.read(1)
+                    connection.has_hung_up.set()
 
         return functools.partial(Handler, directory=REAL)
 
@@ -377,7 +380,6 @@ def connection(site):
         threading.Thread(target=server.serve_forever, daemon=True).start()
         connection.home = f"http://127.0.0.1:{server.server_port}/"
         yield connection
-        connection.has_ended.set()
         server.shutdown()
 
 
@@ -414,6 +416,7 @@ def test_a_stalled_download_fails_after_a_minute(phone, connection):
     assert connection.has_struck.wait(START_MS / 1000)
     while not page.get_by_text(ADVICE).count():  # each byte that is still on its way starts the minute anew
         page.clock.fast_forward(60_000)
+    assert connection.has_hung_up.wait(START_MS / 1000)  # until then, Chromium's cache could join a new request to the stalled one
     connection.doomed = None
     start(page, "two-shops")
 
