@@ -11,6 +11,7 @@ from durable.os_compat import LINUX, WINDOWS
 from durable.world import IN_BROWSER
 
 threads = pytest.mark.skipif(IN_BROWSER, reason="a browser's Python has no threads")
+sockets = pytest.mark.skipif(IN_BROWSER, reason="a browser's Python has no sockets")
 disk = pytest.mark.skipif(IN_BROWSER, reason="a browser's Python has no RocksDB")
 posix = pytest.mark.skipif(WINDOWS, reason="Windows has no fork, no signals to send, no modes of files and no sh")
 linux = pytest.mark.skipif(not LINUX, reason="only Linux has /proc and containers")

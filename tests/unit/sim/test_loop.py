@@ -8,6 +8,7 @@ from collections import deque
 from collections.abc import Callable
 
 import pytest
+from support import skip_marks
 from support.ports import refusing_port
 
 from durable.errors import NotAllowedHere
@@ -106,6 +107,7 @@ def test_endless_work_without_time_passing_is_an_error(told: Told) -> None:
     assert ITERATIONS_MAX >= 10_000
 
 
+@skip_marks.sockets
 def test_a_thread_or_a_socket_is_refused(told: Told) -> None:
     port = refusing_port()
 
