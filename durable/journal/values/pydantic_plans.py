@@ -60,6 +60,8 @@ class ModelPlan:
         self._unfinished_refs: set[str] = set()
         self.is_exact = True
         """Whether everything that `write` accepts is sure to come back unchanged."""
+        self.is_deterministic = True
+        """Whether the fields are read without the author's code, the clock and the ``decimal`` context. See `is_exact` too."""
         self.has_defaults = False
         """Whether `write` may accept a model with a field that was not set."""
         self.write = self._build_writer(schema)
@@ -89,6 +91,8 @@ class ModelPlan:
         self._account_for_settings(schema)
         if schema_type in ("union", "tagged-union"):
             self.is_exact = False
+        if schema_type == "any":  # it may hold a registered type
+            self.is_deterministic = False
         if schema_type == "default":
             self.has_defaults = True
         if schema_type in _SIMPLE_WRITERS:
@@ -135,6 +139,8 @@ class ModelPlan:
         """Return a writer that reads each value back, for a schema that `_is_self_contained`."""
         from pydantic_core import SchemaError, SchemaSerializer, SchemaValidator
 
+        if schema["type"] not in ("float", "int", "str"):
+            self.is_deterministic = False
         inner_schema = schema
         has_validator_of_json = False
         while inner_schema["type"] in _VALIDATORS:

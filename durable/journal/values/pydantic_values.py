@@ -17,7 +17,7 @@ from typing import Any
 
 from durable.journal.values import datetimes, sets
 from durable.journal.values.pydantic_plans import ModelPlan
-from durable.journal.values.type_introspection import Field, cached_per_type
+from durable.journal.values.type_introspection import Field, cached_per_type, is_model
 
 _ROUND_TRIP = {"round_trip": True}
 BY_ALIAS = {**_ROUND_TRIP, "by_alias": True}
@@ -44,6 +44,13 @@ def plan_of(cls: Any) -> ModelPlan | None:
         return ModelPlan(adapter.core_schema)
     except TypeError:  # `Unusual`, or pydantic's own error for a class that is not fully defined
         return None
+
+
+@cached_per_type
+def is_always_readable(cls: Any) -> bool:
+    """Whether a class is a model whose values, once they are written, can be read at any later time and in any context."""
+    plan = plan_of(cls) if is_model(cls) else None
+    return plan is not None and plan.is_exact and plan.is_deterministic
 
 
 def fields_written_whole(model_class: Any) -> list[Field]:
