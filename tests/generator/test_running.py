@@ -251,6 +251,19 @@ def test_endless_printing_stops_at_the_limit_and_names_its_cell(course: Lessons)
 
 
 @pytest.mark.slow
+def test_endless_displays_stop_sooner_than_flushed_prints_and_the_frames_of_a_widget(course: Lessons) -> None:
+    prints = "for number in range(300):\n    print(number, flush=True)"
+    frames = (
+        "import ipywidgets\nscreen = ipywidgets.Output()\ndisplay(screen)\nwith screen:\n    for number in range(300):\n"
+        "        screen.clear_output(wait=True)\n        display(number)"
+    )
+    flood = "for number in range(300):\n    display(number)"
+    course.chapter("lab", code(prints), code(frames), code(flood), bookstitch={"output_limit": 1})
+    with pytest.raises(BookError, match=r"cell 3: printed more than .* 250 displayed values, or 5,000 pieces"):
+        course.execute()
+
+
+@pytest.mark.slow
 def test_tracebacks_lack_the_books_path_and_an_untagged_one_is_named(course: Lessons, capsys: Capture) -> None:
     course.write("kit.py", "import warnings\ndef fit():\n    warnings.warn('slow')\n    open(__file__ + '.gone')")
     mended_cell = ran("1", error("NameError"))

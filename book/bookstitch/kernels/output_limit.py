@@ -15,6 +15,7 @@ DEFAULT_LIMIT_MB = 20  # of the text that one cell prints
 RICH_OUTPUT_FACTOR = 10  # pictures, videos and HTML may be this many times larger
 LINE_CHARS_MIN = 40  # a shorter line counts as this much, or a loop that prints numbers would take a minute to be stopped
 OUTPUT_CHARS_MIN = 200  # a shorter output counts as this much, for the memory of its structure
+DISPLAY_CHARS_MIN = 4000  # the same for a `display` in the cell, or a loop of them would take minutes to be stopped
 
 
 class TooMuchOutput(Exception):
@@ -37,7 +38,9 @@ class LimitedClient(LateOutputClient):
         content = msg["content"]
         rich_chars = sum(len(str(value)) for value in content.get("data", {}).values())
         text = content.get("text", "")
-        char_count = max(len(text), text.count("\n") * LINE_CHARS_MIN, rich_chars // RICH_OUTPUT_FACTOR, OUTPUT_CHARS_MIN)
+        is_in_widget = bool(self.output_hook_stack[msg["parent_header"].get("msg_id")])  # it may be a frame of an animation
+        chars_min = DISPLAY_CHARS_MIN if "data" in content and not is_in_widget else OUTPUT_CHARS_MIN
+        char_count = max(len(text), text.count("\n") * LINE_CHARS_MIN, rich_chars // RICH_OUTPUT_FACTOR, chars_min)
         self.chars_by_cell[cell_index] += char_count
         if self.chars_by_cell[cell_index] <= self.limit_mb * 1_000_000:
             return super().output(outs, msg, display_id, cell_index)
@@ -70,4 +73,5 @@ def describe_limit(limit_mb: float) -> str:
     limit_chars = int(limit_mb * 1_000_000)
     text_limit = f"{limit_mb:g} MB or {limit_chars // LINE_CHARS_MIN:,} lines of text"
     rich_limit = f"{limit_mb * RICH_OUTPUT_FACTOR:g} MB of pictures and HTML"
-    return f"{text_limit}, {rich_limit}, or {limit_chars // OUTPUT_CHARS_MIN:,} pieces of output"
+    count_limits = f"{limit_chars // DISPLAY_CHARS_MIN:,} displayed values, or {limit_chars // OUTPUT_CHARS_MIN:,} pieces of output"
+    return f"{text_limit}, {rich_limit}, {count_limits}"
