@@ -23,7 +23,7 @@ from bookmaker import Book, code, markdown, marker, printed, ran
 from bookstitch.adoption.course import adopt
 from bookstitch.rendering import links
 from bookstitch.sphinx_engine import commands, extension
-from coursemaker import Course
+from coursemaker import Course, configure_as_init
 from sitefiles import site_files
 from sphinxbook import new_project
 
@@ -461,3 +461,42 @@ def test_a_prose_edit_writes_no_page_that_quotes_its_numbers(textbook):
     textbook.build()
     assert "More prose." in textbook.html("one")
     assert [page.stat().st_mtime_ns for page in pages] == old_times
+
+
+LINKS_TO_NEXT_WEEK = {
+    "notebook": "[x](week/1-new.ipynb)",
+    "text": "[x](week/2-new.md)",
+    "no-suffix": "[x](week/1-new)",
+    "old-site": "[x](week/1-new.html)",
+    "role": "{doc}`week/1-new`",
+    "label": "[x](new-label)",
+    "folder": "[x](week)",
+    "html": "<a href='week/1-new.ipynb'>x</a>",
+    "html-folder": "<a href='week'>x</a>",
+}
+
+
+def test_a_new_week_reads_only_the_pages_that_may_link_to_it(tmp_path):
+    course = Course(tmp_path / "course")
+    course.page("index", "# Course")
+    course.chapter("plain", markdown("# Plain"))
+    course.chapter("week/3-old", markdown("# Old"))
+    old_pages = ["plain"]
+    for name, link in LINKS_TO_NEXT_WEEK.items():
+        course.chapter(f"cell-{name}", markdown(f"# Link\n\n{link}"))
+        course.page(f"text-{name}", f"# Link\n\n{link}")
+        old_pages += [f"cell-{name}", f"text-{name}"]
+    configure_as_init(course, *old_pages, "week/3-old")
+    course.build()
+    plain_tree = course.root / "_build/.doctrees/plain.doctree"
+    first_read_ns = plain_tree.stat().st_mtime_ns
+
+    course.chapter("week/1-new", markdown("# New"))
+    course.page("week/2-new", "(new-label)=\n# Also new")
+    for number, new_pages in enumerate([["week/1-new", "week/2-new"], []]):  # the week is added, and then withdrawn
+        configure_as_init(course, *old_pages, *new_pages, "week/3-old")
+        course.build()
+        clean_course = Course(shutil.copytree(course.root, tmp_path / f"clean-{number}", ignore=shutil.ignore_patterns("_build")))
+        clean_course.build()
+        assert site_files(course.root) | UNSTABLE_FILES == site_files(clean_course.root) | UNSTABLE_FILES
+    assert plain_tree.stat().st_mtime_ns == first_read_ns

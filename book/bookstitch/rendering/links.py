@@ -30,7 +30,7 @@ from bookstitch.notebooks.discovery import Notebook, join_lines
 from bookstitch.notebooks.results import cell_name
 from bookstitch.raw_html import NOT_RELATIVE, replace_addresses
 from bookstitch.rendering.anchors import find_anchor, first_page_in
-from bookstitch.stitching.build_state import build_of
+from bookstitch.stitching.build_state import build_of, page_of
 from bookstitch.stitching.cell_selection import BadRequest
 
 log = logging.getLogger(__name__)
@@ -153,6 +153,7 @@ class Links:
             return f"bookstitch-page:{quote(self.env.path2doc(str(path)))}"
         if os.path.isfile(path) or self.is_private_elsewhere(path):
             return f"bookstitch-linked:{quote(name_in_book)}"
+        page_of(self.env).book_pages = set(self.env.found_docs)
         for docname in (name_in_book.removesuffix(".html"), docname_join(self.env.docname, address.removesuffix(".html"))):
             if docname in self.env.found_docs:
                 return f"bookstitch-page:{quote(docname)}"

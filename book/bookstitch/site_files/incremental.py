@@ -76,6 +76,8 @@ def on_read(app: Any, doctree: nodes.document) -> None:
             page.lists_headings |= not (node.get("hidden") or node.get("titlesonly") or node.get("maxdepth") == 1)
         elif isinstance(node, addnodes.pending_xref) and (node.get("refdomain") != "doc" or node.get("reftargetid")):
             page.link_targets.add(node["reftarget"])
+            if node["reftype"] in ("doc", "myst"):  # with another set of pages, it may be read as another kind of link
+                page.book_pages = set(env.found_docs)
         elif isinstance(node, PendingGlueReference):
             page.glue_keys.add((node.refdoc, node.key))
         elif isinstance(node, nodes.raw):
