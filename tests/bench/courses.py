@@ -30,6 +30,8 @@ class Course(ABC):
 
     kind: str
     lessons_per_week: int
+    extra_options = ""  # for `conf.py`; only bookstitch builds a course that has any
+    download = ""  # the file that those options add to the site
 
     def __init__(self, size: int) -> None:
         self.size = size
@@ -73,6 +75,38 @@ class TinyCourse(Course):
 
     def code_of(self, lesson: int) -> list[str]:
         return PLAIN_CODE
+
+
+class PdfCourse(TinyCourse):
+    kind = "Tiny with a PDF"
+    extra_options = 'bookstitch_pdf = "course.pdf"\n'
+    download = "course.pdf"
+
+
+class ZipCourse(TinyCourse):
+    kind = "Tiny with a zip"
+    extra_options = 'bookstitch_launch = ["zip"]\n'
+    download = "notebooks.zip"
+
+
+class DataCourse(ZipCourse):
+    """The first three lessons name a large folder of data, and read one of its files."""
+
+    kind = "Tiny with a zip of 20,000 files"
+    FILE_COUNT = 20_000
+    READER_COUNT = 3
+
+    def code_of(self, lesson: int) -> list[str]:
+        if lesson >= self.READER_COUNT:
+            return PLAIN_CODE
+        return ['from pathlib import Path\nDATA = Path("../data")', f'(DATA / "station{lesson}/day{lesson}.csv").read_text()']
+
+    def write(self, root: Path) -> None:
+        super().write(root)
+        for number in range(self.FILE_COUNT):
+            path = root / f"data/station{number % 100}/day{number}.csv"
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(f"day,rain\n{number},3\n")
 
 
 class RiverCourse(Course):

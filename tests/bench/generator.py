@@ -5,6 +5,8 @@ added. Each has its cache turned on, and a build counts only if the site shows w
 the generators' own costs, and the course on rivers is like a real one. With `--page`, each row that was measured replaces its row
 on the page of benchmarks.
 
+Only bookstitch builds the first tiny course again with a PDF, with a zip, and with a zip of a large data set. The PDF needs Chromium.
+
 Quarto and mystmd take part if they are on the PATH, and only in courses of up to 20 notebooks. mystmd would have to download its
 theme, so it writes each page as JSON, and no HTML. It runs notebooks in Jupyter's server, which by default does not start as root.
 """
@@ -29,7 +31,7 @@ from typing import NamedTuple
 
 import psutil
 
-from bench.courses import Course, RiverCourse, TinyCourse
+from bench.courses import Course, DataCourse, PdfCourse, RiverCourse, TinyCourse, ZipCourse
 
 BOOK = Path(__file__).resolve().parents[2] / "book"
 PAGES = (BOOK / "measures/generator.md", BOOK / "chapters/measures.md")  # `bench.page` copies the first into the second
@@ -158,11 +160,22 @@ def builds(generator: str, course: Course) -> Iterator[tuple[str, Cost]]:
                 change(root)
             if name in ("cold", "new week"):
                 command = GENERATORS[generator](root)
+            if name == "cold" and course.extra_options:
+                with (root / "conf.py").open("a") as conf:
+                    conf.write(course.extra_options)
             cost = measure(command, root)
+            if course.download and not (root / "_build/html" / course.download).exists():
+                raise RuntimeError(f"{generator}, {name}: the site lacks {course.download}")
             for path, number in course.numbers.items():
                 if f"result-{number}-end" not in built_page(generator, root, path).read_text("utf8"):
                     raise RuntimeError(f"{generator}, {name}: the site lacks the output of {path}")
             yield name, cost
+
+
+def takes_part(generator: str, course: Course) -> bool:
+    if course.extra_options:
+        return generator == "bookstitch"
+    return generator not in PROGRAMS or course.size <= PROGRAMS_NOTEBOOKS_MAX
 
 
 def rewrite_row(course: Course, generator: str, costs: list[Cost]) -> None:
@@ -202,15 +215,16 @@ def main(arguments: Sequence[str]) -> int:
     runs = []
     courses: list[Course] = [RiverCourse(20)] if options.rivers else []
     courses += map(TinyCourse, options.sizes)
-    print(f"{'course':12}{'generator':14}{'build':10}", *(f"{field:>10}" for field in Cost._fields))
+    courses += [kind(size) for size in options.sizes[:1] for kind in (PdfCourse, ZipCourse, DataCourse)]
+    print(f"{'course':36}{'generator':14}{'build':10}", *(f"{field:>10}" for field in Cost._fields))
     for course in courses:
         for generator in options.peers:
-            if generator in PROGRAMS and course.size > PROGRAMS_NOTEBOOKS_MAX:
+            if not takes_part(generator, course):
                 continue
             costs = []
             for name, cost in builds(generator, course):
                 costs.append(cost)
-                print(f"{course.title:12}{generator:14}{name:10}", *(f"{value:10.1f}" for value in cost), flush=True)
+                print(f"{course.title:36}{generator:14}{name:10}", *(f"{value:10.1f}" for value in cost), flush=True)
                 runs.append(
                     {"course": course.kind, "notebooks": course.size, "generator": generator, "build": name, **cost._asdict()}
                 )
