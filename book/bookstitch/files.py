@@ -8,6 +8,7 @@ import threading
 import zipfile
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from functools import lru_cache
 from pathlib import Path
 
 from bookstitch.problems import NOT_UTF_8, BookError
@@ -21,6 +22,12 @@ SIGNS_OF_BUILD = {".buildinfo", ".doctrees", "environment.pickle", "sphinx.sty",
 SIGNS_OF_GENERATED = SIGNS_OF_BUILD | {"pyvenv.cfg", "conda-meta"}
 
 
+@lru_cache(maxsize=100_000)
+def path_of(name: str) -> Path:
+    """Return the same `Path` for each listing of a file. Making one, with its text and its hash, costs more than the listing."""
+    return Path(name)
+
+
 def files(top: Path, endings: str | tuple[str, ...] = "") -> Iterator[Path]:
     """Yield the files below a folder in order, without caches, builds and hidden folders. A file yields itself.
 
@@ -28,8 +35,8 @@ def files(top: Path, endings: str | tuple[str, ...] = "") -> Iterator[Path]:
     """
     if top.is_file() and top.name.endswith(endings):
         yield top
-    for folder, entries in listings(top):
-        yield from (folder / entry.name for entry in entries if entry.name.endswith(endings))
+    for _, entries in listings(top):
+        yield from (path_of(entry.path) for entry in entries if entry.name.endswith(endings))
 
 
 def listings(top: Path) -> Iterator[tuple[Path, list[os.DirEntry[str]]]]:

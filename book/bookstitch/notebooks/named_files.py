@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from urllib.parse import unquote
 
-from bookstitch.files import GENERATED, PAGE_SUFFIXES, files, listings
+from bookstitch.files import GENERATED, PAGE_SUFFIXES, files, listings, path_of
 
 STRING = re.compile(r"""(["'])([^"'\n\0]{1,200})\1""")
 COMMAND = re.compile(r"\A%%(?:bash|sh|script)(?s:.*)|^[ \t]*(?:\w+ *= *)?[!%].*", re.MULTILINE)
@@ -90,8 +90,8 @@ def data_files(file_or_folder: Path, ending: str = "") -> list[Path]:
     if file_or_folder.is_file():
         return list(files(file_or_folder, ending))
     paths: list[Path] = []
-    for folder, entries in listings(file_or_folder):
-        folder_files = (folder / entry.name for entry in entries if entry.name.endswith(ending) and is_regular(entry))
+    for _, entries in listings(file_or_folder):
+        folder_files = (path_of(entry.path) for entry in entries if entry.name.endswith(ending) and is_regular(entry))
         paths += (path for path in folder_files if path.suffix not in PAGE_SUFFIXES)
     return paths
 
