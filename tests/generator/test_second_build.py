@@ -476,6 +476,13 @@ LINKS_TO_NEXT_WEEK = {
 }
 
 
+def files_unlike_a_clean_build(course, clean_root):
+    clean_course = Course(shutil.copytree(course.root, clean_root, ignore=shutil.ignore_patterns("_build")))
+    clean_course.build()
+    differences = site_files(course.root).items() ^ site_files(clean_root).items()
+    return sorted({name for name, _ in differences} - UNSTABLE_FILES.keys())
+
+
 def test_a_new_week_reads_only_the_pages_that_may_link_to_it(tmp_path):
     course = Course(tmp_path / "course")
     course.page("index", "# Course")
@@ -493,10 +500,22 @@ def test_a_new_week_reads_only_the_pages_that_may_link_to_it(tmp_path):
 
     course.chapter("week/1-new", markdown("# New"))
     course.page("week/2-new", "(new-label)=\n# Also new")
-    for number, new_pages in enumerate([["week/1-new", "week/2-new"], []]):  # the week is added, and then withdrawn
-        configure_as_init(course, *old_pages, *new_pages, "week/3-old")
-        course.build()
-        clean_course = Course(shutil.copytree(course.root, tmp_path / f"clean-{number}", ignore=shutil.ignore_patterns("_build")))
-        clean_course.build()
-        assert site_files(course.root) | UNSTABLE_FILES == site_files(clean_course.root) | UNSTABLE_FILES
+    configure_as_init(course, *old_pages, "week/1-new", "week/2-new", "week/3-old")
+    course.build()
     assert plain_tree.stat().st_mtime_ns == first_read_ns
+    assert files_unlike_a_clean_build(course, tmp_path / "clean") == []
+
+
+def test_a_page_keeps_its_labels_when_its_copy_is_withdrawn(tmp_path):
+    course = Course(tmp_path / "course")
+    course.page("index", "# Course")
+    for name in ("lesson", "lesson-copy"):
+        course.chapter(
+            name, markdown("# Lesson\n\n(forces)=\n## Forces\n\n$$F=ma$$ (newton)\n\nSee {eq}`newton` and {ref}`forces`.")
+        )
+    configure_as_init(course, "lesson", "lesson-copy")
+    course.build()
+    configure_as_init(course, "lesson")
+    course.build()
+    assert files_unlike_a_clean_build(course, tmp_path / "clean") == []
+    course.build("-W")
