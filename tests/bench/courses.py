@@ -92,7 +92,7 @@ class ZipCourse(TinyCourse):
 class DataCourse(ZipCourse):
     """The first three lessons name a large folder of data, and read one of its files."""
 
-    kind = "Tiny with a zip of 20,000 files"
+    kind = "Tiny with a zip, beside 20,000 files"
     FILE_COUNT = 20_000
     READER_COUNT = 3
 

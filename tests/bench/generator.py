@@ -5,7 +5,7 @@ added. Each has its cache turned on, and a build counts only if the site shows w
 the generators' own costs, and the course on rivers is like a real one. With `--page`, each row that was measured replaces its row
 on the page of benchmarks.
 
-Only bookstitch builds the first tiny course again with a PDF, which needs Chromium, with a zip, and with a zip of much data.
+Only bookstitch builds the first tiny course again with a PDF, which needs Chromium, with a zip, and with a zip beside much data.
 
 Quarto and mystmd take part if they are on the PATH, and only in courses of up to 20 notebooks. mystmd would have to download its
 theme, so it writes each page as JSON, and no HTML. It runs notebooks in Jupyter's server, which by default does not start as root.
