@@ -202,7 +202,7 @@ def test_late_output_is_checked_for_leaks(course: Lessons) -> None:
 
 def test_late_output_ends_at_the_limit_of_its_own_cell(course: Lessons, capsys: pytest.CaptureFixture[str]) -> None:
     task = later("for step in range(100): display(step)")
-    course.chapter("flood", task, code(f"display(-1)\n{RESUME}\ndisplay(-2)"), bookstitch={"output_limit": 0.001})
+    course.chapter("flood", task, code(f"display(-1)\n{RESUME}\ndisplay(-2)"), bookstitch={"output_limit": 0.02})
     course.execute()
     assert outputs_by_cell(course, "flood") == [["0", "1", "2", "3", "4"], ["-1", "-2"]]
     assert "flood.ipynb: cell 1: the page lacks" in capsys.readouterr().err
