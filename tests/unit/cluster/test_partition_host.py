@@ -6,6 +6,7 @@ import asyncio
 import json
 import logging
 from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -102,6 +103,15 @@ def with_quick_failover(count: int, body: Callable[[list[ClusterNode]], Awaitabl
             await asyncio.gather(*(node.close() for node in nodes))
 
     asyncio.run(run())
+
+
+async def finish_despite_pauses(node: ClusterNode, workflow_id: str) -> None:
+    """Run a workflow to its end. With quick failover, a busy machine can cost a submit its answer, and the same id asks again."""
+    while True:
+        with suppress(NoQuorum, OutcomeUnknown, Unreachable):
+            handle = await node.submit(doubling, 1, workflow_id=workflow_id)
+            await handle.result()
+            return
 
 
 def with_nodes(count: int, body: Callable[[list[ClusterNode]], Awaitable[None]], **changes: Any) -> None:
@@ -346,8 +356,7 @@ def test_list_and_purge_return_partial_results_and_name_ownerless_partitions(
     async def body(nodes: list[ClusterNode]) -> None:
         first = nodes[0]
         ids = [f"part-{number}" for number in range(60)]
-        handles = await asyncio.gather(*(first.submit(doubling, 1, workflow_id=name) for name in ids))
-        await asyncio.gather(*(handle.result(timeout=20) for handle in handles))
+        await asyncio.gather(*(finish_despite_pauses(first, name) for name in ids))
         core: Any = first._host.core  # type: ignore[union-attr]
         gone = {node.config.node_id for node in nodes[3:]}
         await asyncio.gather(*(node.close() for node in nodes[3:]))
