@@ -34,6 +34,11 @@ async def extreme(ctx: durable.Context, kind: str = "") -> None:
     await (ctx.sleep_until(LAST) if kind == "until" else ctx.sleep(10**400))
 
 
+@durable.workflow("extremes-brief")
+async def brief(ctx: durable.Context) -> None:
+    await ctx.call(step)
+
+
 @pytest.mark.parametrize("value", [LONG, [LONG]], ids=["text", "list"])
 @asynchronous
 async def test_a_refusal_does_not_repeat_a_long_argument(value, monkeypatch) -> None:
@@ -95,7 +100,17 @@ async def test_a_schedule_has_no_runs_at_the_end_of_time(monkeypatch) -> None:
         with pytest.raises(ValueError, match="after 2999"):
             await runtime.trigger("a", LAST)
         assert await runtime.backfill("a", LAST) == []
-        assert await runtime.purge(-1e308) == []
+
+
+@pytest.mark.parametrize("age", [-5, -1e308, timedelta(days=-30)])
+@asynchronous
+async def test_a_purge_with_a_negative_age_deletes_nothing(age) -> None:
+    async with durable.open("memory:") as runtime:
+        handle = await runtime.submit(brief)
+        await handle.result()
+        with pytest.raises(ValueError, match="must not be negative"):
+            await runtime.purge(age)
+        assert await runtime.purge(0) == [handle.workflow_id]
 
 
 @pytest.mark.parametrize(("kind", "advice"), [("call", "ctx.start"), ("call by name", "ctx.start"), ("start", "ctx.call")])
