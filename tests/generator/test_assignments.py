@@ -92,7 +92,7 @@ def test_secret_is_nowhere_in_the_public_version(cells: list[Cell]) -> None:
         code("print('### BEGIN SOLUTION')"),
         markdown("<!-- # Begin questions here -->"),
         markdown("Write `### BEGIN SOLUTION` first."),
-        markdown(f"```python\n{SOLVED}\n```"),
+        markdown(f"```text\n{SOLVED}\n```"),
     ],
 )
 def test_lecture_that_only_resembles_an_assignment_is_unchanged(cell: Cell) -> None:

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import random
 import re
 import sqlite3
+import textwrap
 import zipfile
 from contextlib import closing
 
 import pytest
 from bookmaker import code, markdown, marker
 from bookstitch.adoption.course import adopt
-from bookstitch.assignments.public_version import public_version
+from bookstitch.assignments.public_version import is_assignment, public_version
+from bookstitch.assignments.regions import passages_of
 from bookstitch.browser import bundle
 from bookstitch.config.settings import Settings
 from bookstitch.mystmd import solutions
@@ -167,8 +170,20 @@ def test_scripts_and_texts_lose_their_solutions_in_a_book_without_options(course
     assert SECRET.encode() not in bundle.own_code(settings)["module.py"]
 
 
-@pytest.mark.parametrize("content", [SOLVED.replace("END", "EMD").encode(), SOLVED.encode("utf-16")], ids=["no end", "utf-16"])
+UNCLEAR_SOLUTIONS = {
+    "no end": SOLVED.replace("END", "EMD").encode(),
+    "utf-16": SOLVED.encode("utf-16"),
+    "lower case, with one end missing": (SOLVED + SOLVED.replace("END", "EMD")).lower().encode(),
+    "own delimiter without its end": SOLVED.replace("BEGIN SOLUTION", "ANSWER FROM").replace("END SOLUTION", "").encode(),
+}
+OWN_DELIMITERS = (
+    "c.ClearSolutions.begin_solution_delimeter = 'ANSWER FROM'\nc.ClearSolutions.end_solution_delimeter = 'ANSWER TO'\n"
+)
+
+
+@pytest.mark.parametrize("content", UNCLEAR_SOLUTIONS.values(), ids=UNCLEAR_SOLUTIONS)
 def test_a_linked_solution_that_cannot_be_taken_out_stops_the_build(course, content):
+    course.write("nbgrader_config.py", OWN_DELIMITERS)
     course.configure(chapters=False)
     course.toc("*", text="[a](solved.py)")
     (course.root / "solved.py").write_bytes(content)
@@ -246,8 +261,75 @@ def test_loosely_spelled_marks_hide_a_solution(mark):
     assert SECRET not in public_version({"cells": [cell]})["cells"][0]["source"]
 
 
+SOLVED_LISTINGS = {
+    "python": f"```python\n{SOLVED}```",
+    "no language": f"~~~\n{SOLVED}~~~",
+    "code-block in a note": f"````{{note}}\n```{{code-block}} python\n{SOLVED}```\n````",
+    "lower case": f"```python\n{SOLVED.lower()}```",
+    "own delimiters": f"```python\n{SOLVED.replace('BEGIN SOLUTION', 'ANSWER FROM').replace('END SOLUTION', 'ANSWER TO')}```",
+    "after a lone mark": f"Type `# BEGIN SOLUTION`:\n```\n# BEGIN SOLUTION\n```\n```python\n{SOLVED}```",
+    "text beside a solution": f"```text\n{SOLVED}```\n```python\n{SOLVED}```",
+    "block quote": textwrap.indent(f"```python\n{SOLVED}```", "> ", lambda _: True),
+    "around a fence in a block quote": f"> giventext\n> ### BEGIN SOLUTION\n> ```\n> {SECRET}\n> ```\n> ### END SOLUTION",
+    "after an unclosed quotation": f"> ```text\n> giventext\n\n# BEGIN SOLUTION\n{SECRET}\n# END SOLUTION\n```\nx\n```",
+    "windows lines": f"```python\n{SOLVED}```\n".replace("\n", "\r\n"),
+}
+
+
+def test_solutions_in_listings_are_taken_out_and_the_teacher_is_told(course):
+    course.write("nbgrader_config.py", OWN_DELIMITERS)
+    for number, listing in enumerate(SOLVED_LISTINGS.values()):
+        course.page(f"page{number}", f"# Sheet\n\n{listing}\n")
+        course.chapter(f"sheet{number}", markdown(f"# Sheet\n\n{listing}"))
+    course.configure(assignments="student", launch=["zip"])
+    course.toc("*")
+    said = course.build("-W").text
+    assert files_with(course.root, SECRET) == []
+    assert re.search(r"page0\.md, .*sheet0\.ipynb, .*: the marked lines of a listing are left out", said)
+    for number in range(len(SOLVED_LISTINGS)):
+        for name in (f"page{number}.html", f"sheet{number}.html"):
+            assert "giventext" in (course.root / "_build/html" / name).read_text("utf8")
+
+
+@pytest.mark.parametrize(
+    ("text", "public_text"),
+    [
+        (
+            "```python\n  # BEGIN SOLUTION\n  1\n  # END SOLUTION\n```",
+            "```python\n  # YOUR CODE HERE\n  raise NotImplementedError()\n```",
+        ),
+        ("> Why?\n> # BEGIN SOLUTION\n> So.\n> # END SOLUTION", "> Why?\n> YOUR ANSWER HERE"),
+    ],
+    ids=["listing", "block quote"],
+)
+def test_a_stub_fits_its_place_in_markdown(text, public_text):
+    assert public_version({"cells": [markdown(text)]})["cells"][0]["source"] == public_text
+
+
+QUOTATIONS = {
+    "text": f"```text\n{SOLVED}```",
+    "text with a title": f'```text title="a.py"\n{SOLVED}```',
+    "markdown around python": f"````{{code-block}} markdown\n```python\n{SOLVED}```\n````",
+    "lone marks": "```\n# BEGIN SOLUTION\n```\nThen your code, and:\n```python\n# END SOLUTION\n```",
+    "words in a block quote": "> BEGIN SOLUTION is where the answer starts.",
+}
+
+
+@pytest.mark.parametrize("text", QUOTATIONS.values(), ids=QUOTATIONS)
+def test_quoted_marks_make_no_assignment(text):
+    assert not is_assignment({"cells": [markdown(text)]})
+
+
+def test_passages_give_their_text_again():
+    generator = random.Random(7)
+    lines = ["```", "````", "```text", "```{note}", "~~~", "> ```", "", "a", "# BEGIN SOLUTION"]
+    for _ in range(2000):
+        text = "\n".join(generator.choices(lines, k=generator.randrange(9)))
+        assert "\n".join(passage.text for passage in passages_of(text)) == text
+
+
 def test_marks_count_in_a_directive_but_not_in_its_listing():
-    listing = markdown(f"````{{tip}}\n```python\n{SOLVED}```\n````\nIt ends at `# END SOLUTION`.")
+    listing = markdown(f"````{{tip}}\n```text\n{SOLVED}```\n````\nIt ends at `# END SOLUTION`.")
     note = markdown(f"```{{note}}\n### BEGIN SOLUTION\n{SECRET}\n### END SOLUTION\n```")
     unclosed = markdown(f"```python\nx = 1```\n### BEGIN SOLUTION\n{SECRET}\n### END SOLUTION")
     assert [SECRET in cell["source"] for cell in public_version({"cells": [listing, note, unclosed]})["cells"]] == [

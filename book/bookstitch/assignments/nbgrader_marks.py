@@ -2,6 +2,8 @@
 
 The result is that of `nbgrader generate_assignment` with its default stubs. A region also counts in a cell without the metadata,
 which nbgrader would refuse. The usual delimiters count beside the course's own (`nbgrader_config`).
+
+If Markdown has regions only in its listings, each listing is read like a code cell. The prose may then mention the marks.
 """
 
 from __future__ import annotations
@@ -10,11 +12,20 @@ import hashlib
 import re
 from typing import Any
 
-from bookstitch.assignments.regions import Delimiters, PublicCell, mark_in_comment, replace_regions, source_of, without_listings
+from bookstitch.assignments.regions import (
+    Delimiters,
+    Passage,
+    PublicCell,
+    mark_in_comment,
+    passages_of,
+    replace_regions,
+    source_of,
+)
 from bookstitch.messages import translate
 
-COMMENT_START = r"^[ \t#%/*=<!;-]*"
+COMMENT_START = r"^(?:[ \t>]*>[ \t]*(?=[#%/]))?[ \t#%/*=<!;-]*"  # it may follow the sign of a block quote
 MARK = r"(BEGIN|END) (SOLUTION|HIDDEN TESTS?|MARK SCHEME)\b"
+QUOTING_LANGUAGES = ("text", "markdown", "md")  # a lesson about grading shows the marks in such listings
 STUB = re.compile(r"# YOUR CODE HERE\s+raise NotImplementedError(\(\))?")
 SIGNATURE = re.compile(r'^ *(?:def|class) .*:[ \t\r]*$(?:\s*"""(?s:.*?)""")?', re.MULTILINE)  # with its docstring
 CODE_STUBS = {  # by the kernel's language; the comment's words fill the braces
@@ -32,9 +43,32 @@ def grading_of(cell: Any) -> dict[str, Any]:
 
 
 def is_marked(cell: Any, delimiters: Delimiters) -> bool:
+    return is_marked_as_whole(cell, delimiters) or has_marked_listing(cell, delimiters)
+
+
+def is_marked_as_whole(cell: Any, delimiters: Delimiters) -> bool:
     if any(grading_of(cell).get(flag) for flag in ("solution", "grade", "task")):
         return True
-    text = source_of(cell) if cell["cell_type"] == "code" else without_listings(source_of(cell))
+    if cell["cell_type"] == "code":
+        return has_marks(source_of(cell), delimiters)
+    prose = "\n".join(passage.text for passage in passages_of(source_of(cell)) if passage.language is None)
+    return has_marks(prose, delimiters)
+
+
+def has_marked_listing(cell: Any, delimiters: Delimiters) -> bool:
+    """Whether a listing in a cell's Markdown has a region, and does not say by its language that it is a quotation."""
+    passages = [] if cell["cell_type"] == "code" else passages_of(source_of(cell))
+    return any(passage.language not in QUOTING_LANGUAGES and is_marked_listing(passage, delimiters) for passage in passages)
+
+
+def is_marked_listing(passage: Passage, delimiters: Delimiters) -> bool:
+    """A listing of nothing but marks has nothing to hide."""
+    if passage.language is None or not has_marks(passage.text, delimiters):
+        return False
+    return any(line.strip() and not has_marks(line, delimiters) for line in passage.text.split("\n"))
+
+
+def has_marks(text: str, delimiters: Delimiters) -> bool:
     if "solution" in text.lower() and {"BEGIN SOLUTION", "END SOLUTION"} <= set(map(mark_in_comment, text.split("\n"))):
         return True
     course_marks = [re.escape(spelling) for spellings in delimiters.values() for spelling in spellings if spelling]
@@ -45,6 +79,9 @@ def read(cell: Any, public_cell: PublicCell, language: str, delimiters: Delimite
     """Apply the marks to ``public_cell``, what remains of the cell so far. Raises `ValueError` for a mark without its partner."""
     if not is_marked(cell, delimiters):
         return public_cell
+    if not is_marked_as_whole(cell, delimiters):
+        texts = (public_text(passage, delimiters, solutions=solutions) for passage in passages_of(public_cell.source))
+        return public_cell._replace(source="\n".join(texts))
     grading = grading_of(cell)
     code_stub = CODE_STUBS.get(language, "# {}").format(translate("YOUR CODE HERE"))
     stub = code_stub if cell["cell_type"] == "code" else translate("YOUR ANSWER HERE")
@@ -60,6 +97,13 @@ def read(cell: Any, public_cell: PublicCell, language: str, delimiters: Delimite
         return PublicCell(source if solutions or is_unanswered(cell) else stub, "gap", has_secret_output)
     is_test = (grading.get("grade") or has_hidden_part) and has_code(source)
     return PublicCell(source, "test" if is_test else public_cell.role, has_secret_output)
+
+
+def public_text(passage: Passage, delimiters: Delimiters, *, solutions: bool) -> str:
+    if not is_marked_listing(passage, delimiters):
+        return passage.text
+    cell = {"cell_type": "code", "source": passage.text}
+    return read(cell, PublicCell(passage.text), passage.language or "", delimiters, solutions=solutions).source
 
 
 def has_code(source: str) -> bool:

@@ -22,6 +22,10 @@ DELIMITERS = "bookstitch_delimiters"  # in the metadata of a teacher's notebook:
 TELLING_METADATA = ("widgets", "otter", DELIMITERS)  # the first two have the outputs of widgets, and all of otter's tests
 
 
+class MarkError(ValueError):
+    """A file has marks, but nobody can tell which of its text is secret."""
+
+
 def note_delimiters(notebook: Any, path: Path) -> None:
     """Let an assignment carry the delimiters of its course, so that its copies are read in the same way."""
     delimiters = nbgrader_config.delimiters_for(path)
@@ -95,6 +99,11 @@ def loses_whole_cells(notebook: Any) -> bool:
         if nbgrader_marks.grading_of(cell).get("solution") and not has_region and students_cell.source != source_of(cell):
             return True
     return False
+
+
+def loses_listed_code(notebook: Any) -> bool:
+    """Whether a listing in a notebook's Markdown counts as a solution. Its author may have meant to quote the marks."""
+    return any(nbgrader_marks.has_marked_listing(cell, delimiters_of(notebook)) for cell in notebook["cells"])
 
 
 def has_solutions(notebook: Any) -> bool:

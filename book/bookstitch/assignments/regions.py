@@ -9,6 +9,7 @@ from typing import Any, Literal, NamedTuple
 
 FENCE = re.compile(r" *(?:(?:[-*+]|\d+[.)]) +)?(?P<fence>`{3,}|~{3,})(?P<info>[^`]*)")
 DIRECTIVE_WITH_PROSE = re.compile(r"\{(?!code|sourcecode|eval-rst|raw|parsed-literal)")
+MARGIN = " \t>"  # the characters that indent a line, also in a block quote
 SHORT_COMMENT = re.compile(r"\s*(?:#+|//+|%+|--|\.\.)([\w\s]{1,40})[#\s]*")
 
 Delimiters = Mapping[str, list[str]]
@@ -22,6 +23,13 @@ class PublicCell(NamedTuple):
     role: Literal["gap", "test"] | None = None
     has_secret_output: bool = False  # code was removed that stays secret even when solutions are shown
     fault: str = ""  # why the cell's marks could not be applied
+
+
+class Passage(NamedTuple):
+    """Some whole lines of Markdown."""
+
+    text: str
+    language: str | None  # of a listing, whose fences are not part of it; None for prose
 
 
 def source_of(cell: Any) -> str:
@@ -57,7 +65,7 @@ def replace_regions(source: str, name: str, stub: str | None = "", delimiters: D
                 raise ValueError(f"BEGIN {name} comes twice without END {name}")
             is_in_region = True
             if stub and "NO PROMPT" not in line:
-                lines.append(textwrap.indent(stub, indentation(line)))
+                lines.append(textwrap.indent(stub, line.removesuffix(line.lstrip(MARGIN))))
         elif has_mark(line, f"END {name}", delimiters or {}):
             if not is_in_region:
                 raise ValueError(f"END {name} has no BEGIN {name} before it")
@@ -73,20 +81,30 @@ def indentation(line: str) -> str:
     return line.removesuffix(line.lstrip())
 
 
-def without_listings(markdown: str) -> str:
-    """Return a text without its fenced code, in which a lesson about grading may quote the marks."""
-    lines: list[str] = []
+def passages_of(markdown: str) -> list[Passage]:
+    """Cut a text into its listings and the prose between them. Joined with line ends, they give the text again."""
+    passages: list[Passage] = []
+    lines: list[str] = []  # since the last passage
     fences: list[str] = []  # of the directives around the line, and of its listing
-    listing_start: int | None = None  # among the lines; a listing that never ends hides no mark
+    language: str | None = None  # of that listing
     for line in markdown.split("\n"):
         fence = FENCE.fullmatch(line)
         if fence and fences and not fence["info"].strip() and fence["fence"].startswith(fences[-1]):
             fences.pop()
-            lines = lines[:listing_start]
-            listing_start = None
-        elif fence and listing_start is None:
+            if lines:
+                passages.append(Passage("\n".join(lines), language))
+            lines = [line]
+            language = None
+        elif fence and language is None:
             fences.append(fence["fence"])
-            listing_start = None if DIRECTIVE_WITH_PROSE.match(fence["info"]) else len(lines)
+            passages.append(Passage("\n".join([*lines, line]), None))
+            lines = []
+            language = None if DIRECTIVE_WITH_PROSE.match(fence["info"]) else language_in(fence["info"])
         else:
             lines.append(line)
-    return "\n".join(lines)
+    return [*passages, Passage("\n".join(lines), None)] if lines else passages  # a listing that never ends counts as prose
+
+
+def language_in(info: str) -> str:
+    """Return the language that follows a fence, as in `python title="a.py"` or `{code-block} python`."""
+    return re.sub(r"^\{[\w-]*\}", "", info).strip().partition(" ")[0].lower()

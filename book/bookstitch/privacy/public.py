@@ -15,7 +15,15 @@ from typing import Any
 import nbformat
 
 from bookstitch.assignments.nbgrader_config import delimiters_for
-from bookstitch.assignments.public_version import fault_in_marks, has_solutions, is_assignment, note_delimiters, public_version
+from bookstitch.assignments.public_version import (
+    MarkError,
+    fault_in_marks,
+    has_solutions,
+    is_assignment,
+    loses_listed_code,
+    note_delimiters,
+    public_version,
+)
 from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
 from bookstitch.files import is_inside, write_atomically
@@ -76,6 +84,8 @@ def teacher_notice(settings: Settings, demo: Notebook) -> str:
     if shows_solutions(settings, demo):  # a copy of a sheet, or of the course, inherits that choice
         chooser = "the notebook's metadata" if demo.assignments else "bookstitch_assignments"
         return f"the solutions are published, as {chooser} asks"
+    if loses_listed_code(demo.content):
+        return "the marked lines of a listing are left out; to quote the delimiters, give its fence the language `text`"
     if demo.assignments or settings.assignments or not has_secrets(settings, demo):
         return ""
     return 'solutions, hidden tests and the outputs after them are left out; set bookstitch_assignments to "student" or "solutions"'
@@ -96,7 +106,7 @@ def read_assignment(settings: Settings, path: Path) -> Notebook | None:
         else:
             return None
     except ValueError as error:
-        has_marks = SIGNS_OF_MARKS.search(ascii_bytes(path))
+        has_marks = isinstance(error, MarkError) or SIGNS_OF_MARKS.search(ascii_bytes(path))
         return Notebook(name, path, empty_notebook(), read_error=str(error)) if has_marks else None
     return demo if is_assignment(demo.content) else None
 
@@ -136,8 +146,8 @@ def text_as_notebook(path: Path) -> dict[str, Any]:
     }
     notebook = {"cells": [cell], "metadata": {"language_info": {"name": SCRIPT_LANGUAGES.get(path.suffix.lower())}}}
     note_delimiters(notebook, path)
-    if fault_in_marks(notebook):
-        raise ValueError(fault_in_marks(notebook).removeprefix("cell 1: "))
+    if fault := fault_in_marks(notebook):
+        raise MarkError(fault.removeprefix("cell 1: "))
     return notebook
 
 
