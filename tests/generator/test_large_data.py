@@ -10,6 +10,7 @@ import pytest
 from bookmaker import code, markdown
 from bookstitch import git, privacy
 from bookstitch.adoption.course import adopt
+from bookstitch.caching import fingerprints
 from bookstitch.files import files, is_inside
 from bookstitch.notebooks import named_files
 from bookstitch.publishing.archive import Archive
@@ -95,6 +96,43 @@ def test_run_lists_the_named_data_twice_and_seeks_no_store_in_it(course, monkeyp
     whole_listings = [call for call in listing_calls if call[0].name == "data" and ".py" not in call]
     assert len(whole_listings) == 2 * 3
     assert len(store_calls) < FILE_COUNT
+
+
+@pytest.mark.slow
+def test_lessons_that_share_data_read_each_file_once(course, monkeypatch):
+    monkeypatch.setattr(fingerprints, "SETTLED_NS", 0)
+    calls = spy(monkeypatch, fingerprints, "read_fingerprint")
+    assert len(course.execute()) == 3
+    assert Counter(path for _, path, _ in calls)[course.root / "data/station0/day0.csv"] == 1
+
+
+@pytest.mark.skipif(os.name != "posix", reason="only POSIX notes when a file's times were set")
+def test_edit_that_keeps_the_size_and_the_time_changes_the_fingerprint(course, monkeypatch):
+    monkeypatch.setattr(fingerprints, "SETTLED_NS", 0)
+    path = course.root / "data/station0/day0.csv"
+    old_stat = path.stat()
+    old_fingerprint = fingerprints.fingerprint(course.settings, path)
+    while path.stat().st_ctime_ns == old_stat.st_ctime_ns:
+        path.write_text("4")
+        os.utime(path, ns=(old_stat.st_atime_ns, old_stat.st_mtime_ns))
+    assert fingerprints.fingerprint(course.settings, path) != old_fingerprint
+
+
+def test_file_from_the_future_is_read_once(course, monkeypatch):
+    monkeypatch.setattr(fingerprints, "time_ns", lambda: 0)
+    calls = spy(monkeypatch, fingerprints, "read_fingerprint")
+    for _ in range(2):
+        fingerprints.fingerprint(course.settings, course.root / "data/station0/day0.csv")
+    assert len(calls) == 1
+
+
+def test_young_file_is_read_again_since_its_times_may_not_show_an_edit(course, monkeypatch):
+    path = course.root / "data/station0/day0.csv"
+    old_stat = path.stat()
+    monkeypatch.setattr(fingerprints, "time_ns", lambda: old_stat.st_mtime_ns + 1_999_000_000)
+    old_fingerprint = fingerprints.file_fingerprint(course.settings, path, old_stat)
+    path.write_text("4")
+    assert fingerprints.file_fingerprint(course.settings, path, old_stat) != old_fingerprint
 
 
 @pytest.mark.parametrize("names", [["a.db", "a.db-wal"], ["a.dat", "a.dir"], ["000001.log", "LOCK", "CURRENT"]])

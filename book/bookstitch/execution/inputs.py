@@ -18,13 +18,14 @@ import contextlib
 import glob
 import json
 import re
+import threading
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from bookstitch.caching import file_groups, file_tracer, store
 from bookstitch.caching.fingerprints import fingerprint, fingerprints
 from bookstitch.config.settings import Settings
-from bookstitch.files import PAGE_SUFFIXES, files, write_atomically
+from bookstitch.files import PAGE_SUFFIXES, by_parent, files, write_atomically
 from bookstitch.notebooks import named_files
 from bookstitch.notebooks.discovery import Notebook, is_numbered_notebook
 from bookstitch.writes import leftovers, stores
@@ -37,6 +38,7 @@ BOOK_FILE = re.compile(
 )
 LOOKS_FOR_FILES = re.compile(r"(glob|listdir|scandir|iterdir|walk|exists|is_?file)\(|^\s*[!%]?ls\b", re.MULTILINE)
 UPWARD_PATH = re.compile(r"""(?<=["'])\.\./[^"'\n]+|\.\./[^\s"']+""")
+MARKING = threading.Lock()  # runs that end together take turns, so that only the first reads the data that they share
 
 
 def source_fingerprints(settings: Settings) -> dict[str, str]:
@@ -126,8 +128,9 @@ def input_marks(settings: Settings, demo: Notebook, record: RunRecord) -> dict[P
     else:
         other_paths = [*files_named_in_parent_folders(settings, demo, written_files), *named_pictures(demo, written_files)]
         other_paths += [path for used_store in watch.used_stores for path in files(used_store) if path not in written_files]
-    for path in other_paths:
-        marks.setdefault(path, store.OVERTAKEN if watch.may_have_missed_edit(path) else fingerprint(settings, path))
+    with MARKING:
+        for path in other_paths:
+            marks.setdefault(path, store.OVERTAKEN if watch.may_have_missed_edit(path) else fingerprint(settings, path))
     if record.made_leftovers:  # the next run would make them from nothing again, whatever they hold by then
         marks = {path: mark for path, mark in marks.items() if stores.whole_of(path, {}) not in record.made_leftovers}
         marks |= dict.fromkeys(record.made_leftovers, store.WRITTEN)
@@ -154,8 +157,12 @@ def files_named_by_chapter(demo: Notebook, written_files: set[Path]) -> list[Pat
     """Return the files that the code names, but not those that merely share a folder with its outputs."""
     output_folders = {path.parent for path in written_files} - {demo.path.parent}
     paths = named_files.in_code(demo.path.parent, (cell["source"] for cell in demo.code_cells))
-    other_paths = [path for path in paths if path != demo.path]
-    return [path for path in other_paths if path.parent not in output_folders or demo.code_contains(path.name)]
+    return [
+        path
+        for folder, siblings in by_parent(paths).items()
+        for path in siblings
+        if (folder not in output_folders or demo.code_contains(path.name)) and path != demo.path
+    ]
 
 
 def files_named_in_parent_folders(settings: Settings, demo: Notebook, written_files: set[Path]) -> Iterator[Path]:

@@ -141,9 +141,10 @@ class RunWatch:
     def could_be_suspect(self, path: Path) -> bool:
         if path in self.targets:
             return True
-        if path.suffix == ".py" or is_page(path):  # the author edits these at any time
-            return path in self.command_files
-        return bool(self.writes.hidden) or (self.writes.exist and not self.is_python)
+        if not self.writes.hidden and (self.is_python or not self.writes.exist):
+            return False
+        is_edited_at_any_time = path.suffix == ".py" or is_page(path)
+        return path in self.command_files or not is_edited_at_any_time
 
     def add_arguments(self) -> None:
         """Make suspects of the files that commands were given, now that the variables in those commands are filled in."""
