@@ -26,7 +26,7 @@ TOKEN = re.compile(
     re.VERBOSE,
 )
 HERE_DOCUMENT = re.compile(r"""(?<!<)<<-? *["']?(\w+)["']?(.*)\n(?s:.*?)^\t*\1$""", re.MULTILINE)
-PREFIX = re.compile(r"\w+=.*|[{}!]|if|then|elif|else|fi|while|do|done|exec|time|env|sudo|xargs")  # words before a program
+PREFIX = re.compile(r"\w+=.*|[{}!]|if|then|elif|else|fi|while|do|done|exec|time|env|sudo")  # words before a program
 PYTHON = re.compile(r"python[\d.]*")  # it has a tracer of its own
 COMPRESSORS = ("gzip", "gunzip", "bzip2", "bunzip2", "xz", "unxz")
 ACTION_BY_PROGRAM = {

@@ -6,13 +6,14 @@ import os
 import re
 import shutil
 import sqlite3
+import subprocess
 import sys
 from contextlib import closing
 from pathlib import Path
 
-import psutil
 import pytest
-from bookmaker import MANUAL, code
+from bookmaker import MANUAL, code, markdown
+from bookstitch.problems import BookError
 from lessons import PAUSE, Lessons
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform == "win32", reason="needs a POSIX shell and signals")]
@@ -74,15 +75,13 @@ def test_renamed_writer_does_not_continue_its_own_data(course: Lessons, old_name
     assert course.execute() == []
 
 
-@pytest.mark.parametrize("reason", ["committed", "edited", "its maker is gone"])
+@pytest.mark.parametrize("reason", ["committed", "its maker is gone"])
 def test_file_that_has_become_data_stays_as_it_is(course: Lessons, reason: str) -> None:
     course.chapter("a", adding("a"))
     course.chapter("b", SHOW)
     course.execute()
     if reason == "committed":
         course.commit("shop.log")
-    elif reason == "edited":
-        course.write("shop.log", "a\n")
     else:
         (course.root / "a.ipynb").unlink()
     course.chapter("b", adding("b"), SHOW)
@@ -92,18 +91,15 @@ def test_file_that_has_become_data_stays_as_it_is(course: Lessons, reason: str) 
         assert course.read("shop.log") == "a\n"
 
 
-def test_open_file_is_not_moved_and_its_notebook_runs_again_once_it_is_closed(
-    course: Lessons, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_log_that_jupyter_has_open_steps_aside_and_is_still_that_kernels(course: Lessons) -> None:
     course.chapter("lab", adding("a"), SHOW)
     course.execute()
-    with (course.root / "shop.log").open() as log:
+    with (course.root / "shop.log").open("a") as log:
+        print("tried", file=log, flush=True)
         course.execute(force=True)
-        assert log.read() == "a\na\n"
-        assert course.execute() == []
-    assert f"(process {psutil.Process().pid}), and build again" in capsys.readouterr().err
-    course.execute()
+        print("later", file=log)
     assert course.printed("lab") == "a"
+    assert course.read("shop.log").split() == ["a", "tried", "later"]
 
 
 def test_caches_stay_and_a_guarded_log_does_not(course: Lessons) -> None:
@@ -184,7 +180,7 @@ def test_downloaded_database_is_not_fetched_again_for_a_chapter_that_adds_to_it(
         assert course.printed("b") == "(2,)"
 
 
-def test_chapter_that_clashes_with_a_leftover_runs_again_without_it(course: Lessons) -> None:
+def test_new_first_chapter_does_not_find_a_later_chapters_table(course: Lessons) -> None:
     course.chapter("b", code(sql("create table if not exists fruit (name)", FILL[1], COUNT)))
     course.execute()
     course.chapter("a", code(sql(*FILL, COUNT)))
@@ -206,7 +202,7 @@ for question in QUESTIONS:
     assert course.read("answers.txt") == "abc"
 
 
-def test_renamed_folder_takes_its_leftovers_along(course: Lessons) -> None:
+def test_renamed_folder_takes_its_log_along(course: Lessons) -> None:
     course.chapter("week1/lab", adding("a"), SHOW)
     course.execute()
     (course.root / "week1").rename(course.root / "week01")
@@ -248,13 +244,13 @@ def test_later_lesson_does_not_take_over_the_data_of_a_deleted_one(course: Lesso
     course.execute()
     (course.root / "a.ipynb").unlink()
     course.execute()
-    course.chapter("b", code(sql("create table if not exists fruit (name)", FILL[1], COUNT)))
+    course.chapter("b", code(sql("create table if not exists fruit (name)", "insert into fruit values ('plum')", COUNT)))
     course.execute()
     assert course.printed("b") == "(2,)"
 
 
 def test_manual_shows_the_line_that_a_rerun_prints(course: Lessons, capsys: pytest.CaptureFixture[str]) -> None:
-    [line] = re.findall("bookstitch: starting afresh.*", MANUAL)
+    [line] = re.findall("bookstitch: orders.db starts afresh.*", MANUAL)
     course.chapter("lab", code(sql(*FILL, name="orders.db")))
     course.execute()
     course.execute(force=True)
@@ -281,3 +277,183 @@ def test_database_that_is_opened_as_the_manual_says_needs_no_copy(course: Lesson
     os.truncate(course.root / "orders.db", shutil.disk_usage(course.root).total)  # a sparse file, whose copy would not fit
     course.execute()
     assert course.printed("lab") == "(0,)"
+
+
+def try_in_jupyter(course: Lessons, source: str) -> None:
+    subprocess.run([sys.executable, "-c", source], cwd=course.root, check=True, capture_output=True)
+
+
+ADD_PEAR = sql("create table if not exists fruit (name)", FILL[1], COUNT)
+READINGS = "create table if not exists readings (id integer primary key, mm)"
+# Each lesson adds one entry to its file, and prints how many that has.
+DOUBLING_LESSONS = {
+    "shop.db": ADD_PEAR,
+    "rain.db": sql(READINGS, "insert into readings (mm) values (4.5)", "select count(*) from readings", name="rain.db"),
+    "shop.log": "import time\nprint('opened at', time.time_ns(), file=open('shop.log', 'a'), flush=True)\n"
+    "print((len(open('shop.log').readlines()),))",
+    "todo.json": "import json, os\ntasks = json.load(open('todo.json')) if os.path.exists('todo.json') else []\n"
+    "with open('todo.json', 'w') as file: json.dump([*tasks, 'milk'], file)\nprint((len(tasks) + 1,))",
+}
+
+
+@pytest.mark.parametrize("name", DOUBLING_LESSONS)
+def test_doubled_entry_is_asked_about_once(course: Lessons, name: str) -> None:
+    source = DOUBLING_LESSONS[name]
+    course.chapter("lab", code(source))
+    try_in_jupyter(course, source)
+    her_content = (course.root / name).read_bytes()
+    with pytest.raises(BookError, match=f"has added the same entries again to {name}; if Jupyter"):
+        course.execute()
+    assert (course.root / name).read_bytes() == her_content
+    (course.root / name).unlink()
+    for _ in range(2):
+        course.execute(force=True)
+        assert course.printed("lab") == "(1,)"
+        try_in_jupyter(course, source)
+
+
+@pytest.mark.parametrize(("answer", "counts"), [("git", [2, 2]), ("sources", [2, 2]), ("keep", [2, 3])])
+def test_each_other_answer_to_the_question_settles_it(course: Lessons, answer: str, counts: list[int]) -> None:
+    course.options = {"on_error": "saved"}
+    course.chapter("lab", code(ADD_PEAR))
+    try_in_jupyter(course, ADD_PEAR)
+    course.execute()
+    assert "list it in bookstitch_keep" in course.result("lab").fallback_cause
+    assert course.execute() == []
+    course.options = {} if answer == "git" else {answer: ["shop.db"]}
+    if answer == "git":
+        course.commit("shop.db")
+    for count in counts:
+        course.execute(force=True)
+        assert course.printed("lab") == f"({count},)"
+        assert course.execute() == []
+
+
+def test_try_of_a_later_chapter_in_jupyter_does_not_run_the_earlier_ones(course: Lessons) -> None:
+    for name, source in {"a": ADD_PEAR, "b": sql(COUNT), "c": ADD_PEAR}.items():
+        course.chapter(name, code(source))
+    course.execute()
+    course.chapter("c", code(ADD_PEAR), code("edited = True"))
+    try_in_jupyter(course, ADD_PEAR)
+    assert course.execute() == ["c.ipynb"]
+    assert list(map(course.printed, "abc")) == ["(1,)", "(1,)", "(2,)"]
+
+
+def test_test_for_another_file_that_exists_costs_no_second_run(course: Lessons) -> None:
+    course.write("settings.ini", "")
+    course.chapter("lab", code(f"import os\nSETTINGS = 'settings.ini'\nos.path.exists(SETTINGS)\n{ADD_PEAR}"))
+    started_results: list[object] = []
+    for _ in range(2):
+        course.execute(force=True, on_start=started_results.append)
+    assert len(started_results) == 2
+
+
+def test_reruns_that_leave_the_same_database_keep_no_copies_of_it(course: Lessons) -> None:
+    course.chapter("lab", code(ADD_PEAR))
+    for _ in range(3):
+        course.execute(force=True)
+    assert list(course.root.rglob("shop.db")) == [course.root / "shop.db"]
+
+
+PAID_LIST = """import os
+known = open('answers.txt').read().split() if os.path.exists('answers.txt') else []
+for question in set(QUESTIONS).difference(known):
+    os.mkdir('../paid-' + question)
+    with open('answers.txt', 'a') as file: print(question, file=file)"""
+
+
+def test_paid_list_from_jupyter_is_continued_and_comes_back(course: Lessons) -> None:
+    course.write("answers.txt", "a\n")
+    for questions in ("ab", "abc", "abcd"):
+        course.chapter("lab", code(PAID_LIST.replace("QUESTIONS", repr(questions))))
+        course.execute()
+        assert course.read("answers.txt") == "a\n"
+    assert course.execute() == []
+
+
+def test_lesson_that_looks_like_a_cache_of_her_list_shows_one_new_entry_at_each_build(course: Lessons) -> None:
+    course.write("shop.log", "hers\n")
+    course.chapter("lab", code("import os\nif os.path.exists('shop.log'): open('shop.log').read()"), adding("new"), SHOW)
+    for _ in range(3):
+        course.execute(force=True)
+        assert course.printed("lab") == "hers new"
+        assert course.read("shop.log") == "hers\n"
+
+
+TOTAL = "with open('totals.csv', 'w') as file: file.write(open('sales.csv').read())"
+
+
+@pytest.mark.parametrize(
+    "link", ["[Totals](totals.csv)", '<a href="totals.csv">Totals</a>', "{download}`Totals <totals.csv>`", "[t]: /totals.csv"]
+)
+def test_file_that_a_page_comes_to_link_is_the_notebooks_version(course: Lessons, link: str) -> None:
+    course.write("totals.csv", "old")
+    course.write("sales.csv", "new")
+    course.chapter("lab", markdown("See `totals.csv`."), code(TOTAL))
+    course.execute()
+    assert course.read("totals.csv") == "old"
+    course.chapter("lab", markdown(link), code(TOTAL))
+    course.execute()
+    assert course.read("totals.csv") == "new"
+    assert "old" in course.kept_versions("totals.csv")
+    assert course.execute() == []
+
+
+@pytest.mark.parametrize(("source", "name"), [(TOTAL, "totals.csv"), (WAYS["python"].replace("STEM", "shop"), "shop.log")])
+def test_linked_file_follows_its_page_after_a_try_in_jupyter(course: Lessons, source: str, name: str) -> None:
+    course.write("sales.csv", "WORD\n")
+    course.chapter("lab", markdown(f"[Download]({name})"), code(source))
+    course.execute()
+    course.write(name, "tried")
+    course.execute()
+    assert course.read(name) == "WORD\n"
+    assert "tried" in course.kept_versions(name)
+    assert course.execute() == []
+
+
+def test_linked_data_that_native_code_reads_and_rewrites_comes_back(course: Lessons) -> None:
+    course.write("rain.csv", "mm\n1\n2\n")
+    course.chapter(
+        "lab", markdown("[Data](rain.csv)"), code("import polars\npolars.read_csv('rain.csv')[:1].write_csv('rain.csv')")
+    )
+    course.execute()
+    assert course.read("rain.csv") == "mm\n1\n2\n"
+
+
+def test_chapter_that_cleans_up_an_earlier_ones_files_makes_nothing_due(course: Lessons) -> None:
+    course.chapter("a", adding("a"), code("%%writefile kit.txt\n1"))
+    course.chapter("b", SHOW)
+    course.chapter("c", code("import os\nos.remove('shop.log'), os.remove('kit.txt')"))
+    course.execute()
+    assert course.execute() == []
+    course.chapter("b", SHOW, code("print(open('kit.txt').read())"))
+    assert course.execute() == ["b.ipynb"]
+    assert course.printed("b").split() == ["a", "1"]
+
+
+def test_result_from_another_checkout_does_not_stand_for_the_version_that_was_made_here(course: Lessons, tmp_path: Path) -> None:
+    course.options = {"results": "_results"}
+    course.chapter("a", adding("old"))
+    course.chapter("b", adding("b"), SHOW)
+    course.execute()
+    colleague = Lessons(tmp_path / "colleague", course.options)
+    colleague.chapter("a", adding("new"))
+    colleague.chapter("b", adding("b"), SHOW)
+    colleague.execute()
+    for name in ("a.ipynb", *(f"_results/{path.name}" for path in (colleague.root / "_results").glob("demo-*"))):
+        shutil.copy(colleague.root / name, course.root / name)
+    course.chapter("b", adding("edited"), SHOW)
+    course.execute()
+    assert course.printed("b") == "new edited"
+
+
+def test_log_that_was_set_aside_comes_back_after_a_killed_build(course: Lessons) -> None:
+    course.chapter("lab", adding("a"))
+    course.execute()
+    course.write("shop.log", "hers")
+    course.chapter("lab", code(WAYS["python"].replace("STEM", "shop") + PAUSE))
+    course.kill_at_pause()
+    course.chapter("lab", adding("a"), SHOW)
+    course.execute()
+    assert course.printed("lab") == "a"
+    assert course.read("shop.log") == "hers"
