@@ -115,7 +115,7 @@ async def backfill_and_cancel(name):
 
 
 async def quote():
-    return {"price": Decimal(12), "key": durable.current_call().idempotency_key}
+    return {"price": Decimal(12)}
 
 
 async def buy(ctx, runs_left):
@@ -128,20 +128,14 @@ async def buy(ctx, runs_left):
     return [*map(repr, ctx.state["prices"]), *from_child]
 
 
-async def pay(ctx):
-    return (await ctx.call("routed-quote"))["key"]
-
-
 if "--with-shop" in sys.argv:
     durable.function(quote)
-    durable.function("routed-quote", on="bank")(quote)
     durable.workflow(buy)
-    durable.workflow(pay)
 
 
 async def submit(name, workflow_id, entry_count):
     """Start an execution of the shop, and wait until its journal has so many entries."""
-    handle = await client.submit(name, *[2] * (name == "buy"), workflow_id=workflow_id)
+    handle = await client.submit(name, 2, workflow_id=workflow_id)
     while len(await handle.journal()) < int(entry_count):
         await asyncio.sleep(0.02)
 
@@ -149,10 +143,6 @@ async def submit(name, workflow_id, entry_count):
 async def go(workflow_id):
     await client.handle(workflow_id).send("go")
     return await client.handle(workflow_id).result(timeout=120)
-
-
-async def status(workflow_id):
-    return (await client.handle(workflow_id).status()).value
 
 
 @durable.workflow("upgrade-bill")
@@ -180,8 +170,6 @@ def opened(kind, where, *more):
 
         config = ClusterConfig(more[0], more[1], seed_nodes=more[2:], gossip_interval=0.5, rpc_timeout=90)
         return ClusterNode(config, durable.NodeStorage.make(durable.storage.open_store(where)))
-    if "--bank" in more:
-        return durable.open(where, durable.NodeConfig(serves=["bank"]))
     return getattr(durable, kind)(where)
 
 

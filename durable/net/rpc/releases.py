@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import re
 
-OLDEST_PEER = (0, 12)
+OLDEST_PEER = (0, 13)
 """The oldest release that may run beside this one."""
 
 
 def is_too_old(version: str) -> bool:
     """Whether a peer's release is older than `OLDEST_PEER`. The first release sent no version, which counts as "".
 
-    >>> is_too_old("0.11.3"), is_too_old("0.12.0"), is_too_old("1.0"), is_too_old("")
+    >>> is_too_old("0.12.3"), is_too_old("0.13.0"), is_too_old("1.0"), is_too_old("")
     (True, False, False, True)
     """
     major_and_minor = re.findall(r"\d{1,9}", version)[:2]
