@@ -78,6 +78,31 @@ def test_an_ignored_file_is_private_in_every_layout(course, layout, monkeypatch,
     assert reason_for(course, "alias/june.txt") == privacy.IGNORED
 
 
+@pytest.mark.parametrize("has_git", [True, False])
+@pytest.mark.parametrize(("on_disk", "in_rule"), [("u\u0308", "\u00fc"), ("\u00fc", "u\u0308"), ("u\u0308", "u\u0308")])
+def test_a_path_is_ignored_if_either_spelling_of_its_accents_is(course, has_git, on_disk, in_rule):
+    if has_git:
+        git(course.root, "init")
+    course.write(".gitignore", f"Pr{in_rule}fung/\n")
+    course.write(f"f{on_disk}r/.gitignore", f"Schl{in_rule}ssel.csv\n")
+    assert reason_for(course, f"Pr{on_disk}fung/a.csv") == privacy.IGNORED
+    assert reason_for(course, f"f{on_disk}r/Schl{on_disk}ssel.csv") == privacy.IGNORED
+    assert not reason_for(course, f"f{on_disk}r/a.csv")
+
+
+def test_a_committed_file_with_an_accent_is_ignored_in_neither_spelling(course):
+    course.write(".gitignore", "*.csv\n")
+    course.write("donn\u00e9es.csv", "")
+    git(course.root, "init")
+    git(course.root, "add", "--force", "donn\u00e9es.csv")
+    assert not reason_for(course, "donn\u00e9es.csv")
+
+
+def test_a_whole_path_in_an_option_may_spell_the_books_folder_in_either_way(tmp_path):
+    course = Course(tmp_path / "U\u0308bung")
+    assert reason_for(course, "keys/a.csv", private=[str(tmp_path / "\u00dcbung" / "keys")]) == privacy.CHOSEN
+
+
 def test_the_repository_is_the_boundary_of_a_book(course):
     assert reason_for(course, "../examples/a.py") == privacy.OUTSIDE
     git(course.root.parent, "init")

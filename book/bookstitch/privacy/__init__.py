@@ -108,7 +108,8 @@ def is_public_by_choice(settings: Settings, path: Path) -> bool:
 
 def longest_match(settings: Settings, entries: Iterable[str], path: Path) -> int:
     """Return the length of the longest entry of an option that names a file or one of its folders, or 0."""
-    entries = (entry.replace(f"{settings.root}{os.sep}", "/", 1) for entry in entries)  # a file manager copies the whole path
+    root = unicodedata.normalize("NFC", f"{settings.root}{os.sep}")  # a file manager copies the whole path
+    entries = (unicodedata.normalize("NFC", entry).replace(root, "/", 1) for entry in entries)
     return max((len(entry) for entry in entries if is_named_by(entry, settings.name(path))), default=0)
 
 
