@@ -172,6 +172,7 @@ def test_scripts_and_texts_lose_their_solutions_in_a_book_without_options(course
 
 UNCLEAR_SOLUTIONS = {
     "no end": SOLVED.replace("END", "EMD").encode(),
+    "after code, without its end": f"x = 1  # BEGIN SOLUTION\nx = '{SECRET}'\n".encode(),
     "utf-16": SOLVED.encode("utf-16"),
     "lower case, with one end missing": (SOLVED + SOLVED.replace("END", "EMD")).lower().encode(),
     "own delimiter without its end": SOLVED.replace("BEGIN SOLUTION", "ANSWER FROM").replace("END SOLUTION", "").encode(),
@@ -272,6 +273,10 @@ SOLVED_LISTINGS = {
     "block quote": textwrap.indent(f"```python\n{SOLVED}```", "> ", lambda _: True),
     "around a fence in a block quote": f"> giventext\n> ### BEGIN SOLUTION\n> ```\n> {SECRET}\n> ```\n> ### END SOLUTION",
     "after an unclosed quotation": f"> ```text\n> giventext\n\n# BEGIN SOLUTION\n{SECRET}\n# END SOLUTION\n```\nx\n```",
+    "marks after code": f"```python\nx = 'giventext'\nif x:  # BEGIN SOLUTION\n    x = '{SECRET}'  # END SOLUTION\n```",
+    "marks after quoted code": f"> ```c\n> giventext;\n> {{ // begin solution\n> {SECRET}; }} // end solution\n> ```",
+    "hidden tests after code": f"```\ngiventext\nx = 1 ### BEGIN HIDDEN TESTS\n'{SECRET}' ### END HIDDEN TESTS\n```",
+    "otter's mark after code": f"```python\ngiventext = '{SECRET}' # SOLUTION\n```",
     "windows lines": f"```python\n{SOLVED}```\n".replace("\n", "\r\n"),
 }
 
@@ -306,11 +311,18 @@ def test_a_stub_fits_its_place_in_markdown(text, public_text):
     assert public_version({"cells": [markdown(text)]})["cells"][0]["source"] == public_text
 
 
+def test_a_released_solution_keeps_the_code_before_its_marks():
+    cell = code("if x:  # BEGIN SOLUTION\n    y = '#'  ### END SOLUTION")
+    assert public_version({"cells": [cell]}, solutions=True)["cells"][0]["source"] == "if x:\n    y = '#'"
+
+
 QUOTATIONS = {
     "text": f"```text\n{SOLVED}```",
     "text with a title": f'```text title="a.py"\n{SOLVED}```',
     "markdown around python": f"````{{code-block}} markdown\n```python\n{SOLVED}```\n````",
     "lone marks": "```\n# BEGIN SOLUTION\n```\nThen your code, and:\n```python\n# END SOLUTION\n```",
+    "marks in strings and comments": "```python\nprint('a ### BEGIN SOLUTION')\n# Write below ### BEGIN SOLUTION\n```",
+    "marks in a sentence": "Write between ### BEGIN SOLUTION and ### END SOLUTION",
     "words in a block quote": "> BEGIN SOLUTION is where the answer starts.",
 }
 
@@ -364,6 +376,23 @@ def test_copies_exports_and_unrun_outputs_of_an_exam_are_withheld(course):
     course.toc("*", text=" ".join(f"[a]({name})" for name in names))
     course.build()
     assert files_with(course.root, SECRET) == []
+
+
+@pytest.mark.parametrize("options", [{"private": ["sheet.ipynb"]}, {"on_error": "saved"}], ids=["held back", "falls back"])
+def test_an_assignment_with_an_unpaired_mark_holds_back_what_its_solution_writes(course, options):
+    course.write("given.csv", "giventext")
+    course.write("answer.csv", SECRET)
+    course.chapter("sheet", code("given.to_csv('given.csv')"), code("# BEGIN SOLUTION\nx = 1"), code("x.to_csv('answer.csv')"))
+    course.configure(run=False, **options)
+    course.toc("*", text="[a](given.csv) [b](answer.csv)")
+    course.build()
+    assert files_with(course.root, SECRET) == []
+    assert files_with(course.root, "giventext")
+
+
+def test_init_warns_of_a_solution_with_an_unpaired_mark(course):
+    course.chapter("sheet", markdown("# Sheet"), code("# BEGIN SOLUTION\nx = 1"))
+    assert "sheet.ipynb has the marks of solutions" in course.command("init").text
 
 
 def test_solution_does_not_update_a_display_above_it(course):

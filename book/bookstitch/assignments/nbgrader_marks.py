@@ -12,10 +12,12 @@ import hashlib
 import re
 from typing import Any
 
+from bookstitch.assignments import otter_marks
 from bookstitch.assignments.regions import (
     Delimiters,
     Passage,
     PublicCell,
+    code_before_mark,
     mark_in_comment,
     passages_of,
     replace_regions,
@@ -50,7 +52,7 @@ def is_marked_as_whole(cell: Any, delimiters: Delimiters) -> bool:
     if any(grading_of(cell).get(flag) for flag in ("solution", "grade", "task")):
         return True
     if cell["cell_type"] == "code":
-        return has_marks(source_of(cell), delimiters)
+        return has_marks(source_of(cell), delimiters, is_code=True)
     prose = "\n".join(passage.text for passage in passages_of(source_of(cell)) if passage.language is None)
     return has_marks(prose, delimiters)
 
@@ -63,16 +65,20 @@ def has_marked_listing(cell: Any, delimiters: Delimiters) -> bool:
 
 def is_marked_listing(passage: Passage, delimiters: Delimiters) -> bool:
     """A listing of nothing but marks has nothing to hide."""
-    if passage.language is None or not has_marks(passage.text, delimiters):
+    if passage.language is None:
+        return False
+    if not (has_marks(passage.text, delimiters, is_code=True) or otter_marks.SOLVED_STATEMENT.search(passage.text)):
         return False
     return any(line.strip() and not has_marks(line, delimiters) for line in passage.text.split("\n"))
 
 
-def has_marks(text: str, delimiters: Delimiters) -> bool:
+def has_marks(text: str, delimiters: Delimiters, *, is_code: bool = False) -> bool:
+    """Whether a line begins with a mark, or two lines end with a pair of them. In code, one mark after a statement is enough."""
     if "solution" in text.lower() and {"BEGIN SOLUTION", "END SOLUTION"} <= set(map(mark_in_comment, text.split("\n"))):
         return True
     course_marks = [re.escape(spelling) for spellings in delimiters.values() for spelling in spellings if spelling]
-    return any(re.search(COMMENT_START + mark, text, re.MULTILINE) for mark in (MARK, *course_marks))
+    any_mark = "|".join((MARK, *course_marks))
+    return bool(re.search(f"{COMMENT_START}(?:{any_mark})", text, re.MULTILINE) or (is_code and code_before_mark(text, any_mark)))
 
 
 def read(cell: Any, public_cell: PublicCell, language: str, delimiters: Delimiters, *, solutions: bool) -> PublicCell:
@@ -103,7 +109,11 @@ def public_text(passage: Passage, delimiters: Delimiters, *, solutions: bool) ->
     if not is_marked_listing(passage, delimiters):
         return passage.text
     cell = {"cell_type": "code", "source": passage.text}
-    return read(cell, PublicCell(passage.text), passage.language or "", delimiters, solutions=solutions).source
+    language = passage.language or ""
+    text = read(cell, PublicCell(passage.text), language, delimiters, solutions=solutions).source
+    if solutions or not otter_marks.SOLVED_STATEMENT.search(text):
+        return text
+    return otter_marks.Reader(language, keeps_solutions=False, seeds={}).make_gaps(text)
 
 
 def has_code(source: str) -> bool:

@@ -24,7 +24,7 @@ BOUNDARY_IN_TEXT = re.compile(
 )
 SOLUTION_TAG = "otter_assign_solution_cell"  # in the autograder's copy, which has no boundaries left
 SOLUTION_LINE = re.compile(r"# ?SOLUTION")
-SOLVED_STATEMENT = re.compile(r"^[ \t]*[^#\s].*# ?SOLUTION( NO PROMPT)?[ \t]*$", re.MULTILINE)
+SOLVED_STATEMENT = re.compile(r"^[ \t]*[^#\s].*# ?SOLUTION( NO PROMPT)?[ \t\r]*$", re.MULTILINE)
 ASSIGNMENT_TARGET = re.compile(r"\s*[\w.$]+(?:, *[\w.$]+)* *(?:=(?!=)|<-)")  # in a line whose subscripts are masked
 INNERMOST_SUBSCRIPT = re.compile(r"\[[^\[\]]*\]")
 REMOVED_LINES = ("# SOLUTION NO PROMPT", "# BEGIN PROMPT", "# END PROMPT", "# SEED")

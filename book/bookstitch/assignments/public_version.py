@@ -39,8 +39,14 @@ def delimiters_of(notebook: Any) -> Delimiters:
 
 def is_assignment(notebook: Any) -> bool:
     """Whether a notebook has marks of nbgrader or otter."""
+    return bool(cells_from_first_mark(notebook))
+
+
+def cells_from_first_mark(notebook: Any) -> list[Any]:
+    """Return the cells that may depend on an answer, even if the marks are not in pairs."""
     delimiters = delimiters_of(notebook)
-    return any(otter_marks.is_marked(cell) or nbgrader_marks.is_marked(cell, delimiters) for cell in notebook["cells"])
+    cells = notebook["cells"]
+    return list(dropwhile(lambda cell: not (otter_marks.is_marked(cell) or nbgrader_marks.is_marked(cell, delimiters)), cells))
 
 
 def is_gap(cell: Any) -> bool:

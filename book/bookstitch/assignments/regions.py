@@ -10,7 +10,8 @@ from typing import Any, Literal, NamedTuple
 FENCE = re.compile(r" *(?:(?:[-*+]|\d+[.)]) +)?(?P<fence>`{3,}|~{3,})(?P<info>[^`]*)")
 DIRECTIVE_WITH_PROSE = re.compile(r"\{(?!code|sourcecode|eval-rst|raw|parsed-literal)")
 MARGIN = " \t>"  # the characters that indent a line, also in a block quote
-SHORT_COMMENT = re.compile(r"\s*(?:#+|//+|%+|--|\.\.)([\w\s]{1,40})[#\s]*")
+SHORT_COMMENT = re.compile(r"(?:.*\s)?(?:#+|//+|%+|--|\.\.)([\w\s]{1,40})[#\s]*")  # a line that ends with one
+CODE_AND_COMMENT_START = r"^(?P<code>[ \t>]*[^\s>#%/*=<!;-].*?)[ \t]*(?=#|%|//|/\*|--|<!--)[ \t#%/*=<!-]*"
 
 Delimiters = Mapping[str, list[str]]
 """A course's own spellings of marks, by the usual ones."""
@@ -38,7 +39,7 @@ def source_of(cell: Any) -> str:
 
 
 def has_mark(line: str, mark: str, delimiters: Delimiters) -> bool:
-    """Whether a line has the mark in capitals or in the course's spelling, or is a comment with nothing but the mark."""
+    """Whether a line has the mark in capitals or in the course's spelling, or ends in a comment with nothing but the mark."""
     spellings = filter(None, [mark, *delimiters.get(mark, ())])
     if any(spelling in line for spelling in spellings):
         return True
@@ -52,13 +53,22 @@ def mark_in_comment(line: str) -> str:
     return " ".join(sorted(words, key=lambda word: word not in ("BEGIN", "END")))
 
 
+def code_before_mark(text: str, pattern: str) -> str:
+    """Return the code of the first line that has a mark in a comment after code. A mark before a quotation mark is in a string."""
+    match = re.search(pattern, text) and re.search(rf"""{CODE_AND_COMMENT_START}(?:{pattern})[^"'`\n]*$""", text, re.MULTILINE)
+    return match["code"] if match else ""
+
+
 def replace_regions(source: str, name: str, stub: str | None = "", delimiters: Delimiters | None = None) -> str:
-    """Put ``stub`` in the place of each region from `BEGIN name` to `END name`. With None, remove only the lines of the marks.
+    """Put ``stub`` in the place of each region from `BEGIN name` to `END name`. With None, remove only the marks.
 
     Raises `ValueError` if the marks are not in pairs.
     """
     lines = []
     is_in_region = False
+    marks = [f"BEGIN {name}", f"END {name}"]
+    marks += [spelling for mark in marks for spelling in (delimiters or {}).get(mark, ()) if spelling]
+    any_mark = f"(?i:{'|'.join(map(re.escape, marks))})"
     for line in source.split("\n"):
         if has_mark(line, f"BEGIN {name}", delimiters or {}):
             if is_in_region:
@@ -70,8 +80,12 @@ def replace_regions(source: str, name: str, stub: str | None = "", delimiters: D
             if not is_in_region:
                 raise ValueError(f"END {name} has no BEGIN {name} before it")
             is_in_region = False
-        elif stub is None or not is_in_region:
-            lines.append(line)
+        else:
+            if stub is None or not is_in_region:
+                lines.append(line)
+            continue
+        if stub is None and (code := code_before_mark(line, any_mark)):
+            lines.append(code)
     if is_in_region:
         raise ValueError(f"BEGIN {name} has no END {name} after it")
     return "\n".join(lines)

@@ -24,6 +24,7 @@ from bookstitch.assignments.public_version import (
     note_delimiters,
     public_version,
 )
+from bookstitch.assignments.regions import code_before_mark
 from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
 from bookstitch.files import is_inside, write_atomically
@@ -68,8 +69,9 @@ def has_secrets(settings: Settings, demo: Notebook) -> bool:
 
 
 def lines_without_marks(notebook: Any) -> list[str]:
-    lines = (line for cell in notebook["cells"] for line in cell["source"].splitlines())
-    return [line for line in lines if not re.search("(BEGIN|END) SOLUTION", line)]
+    mark = "(BEGIN|END) SOLUTION"
+    lines = (code_before_mark(line, mark) or line for cell in notebook["cells"] for line in cell["source"].splitlines())
+    return [line for line in lines if not re.search(mark, line)]
 
 
 def shows_solutions(settings: Settings, demo: Notebook) -> bool:
