@@ -1,4 +1,4 @@
-"""Finds the assignments that Jupyter Book 2 publishes. It reads and copies each file itself, so nothing can be taken out."""
+"""Finds the assignments and hidden code that Jupyter Book 2 publishes. It copies each file itself, so nothing can be taken out."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import unquote
 
+from bookstitch import privacy
 from bookstitch.config.settings import Settings
 from bookstitch.mystmd.tree import Node, walk
 from bookstitch.privacy.public import has_secrets, read_assignment, shows_solutions, teacher_notice
@@ -19,6 +20,9 @@ def problems_of(settings: Settings, page: Path, tree: Node) -> list[str]:
     """Return a problem for each secret in a page, its downloads or the files that it includes."""
     problems = []
     for path in dict.fromkeys([page, *linked_files(settings, page, tree)]):
+        if privacy.has_secret_code(settings, path):
+            remedy = "list it in bookstitch_public, or build with Sphinx or Jupyter Book 1"
+            problems.append(f"{settings.name(path)}: Jupyter Book 2 would publish the code that Quarto's switches hide; {remedy}")
         demo = read_assignment(settings, path)
         if not demo:
             continue

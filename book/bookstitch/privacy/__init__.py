@@ -16,6 +16,8 @@ from pathlib import Path
 from bookstitch import git
 from bookstitch.config.settings import Settings
 from bookstitch.files import behind_links, is_inside
+from bookstitch.notebooks.cell_options import hides_code
+from bookstitch.notebooks.discovery import NOTEBOOK_SIGNS, is_notebook, load
 
 # Each reason completes the sentence "It is not published, because ...".
 CHOSEN = "bookstitch_private names it"
@@ -25,14 +27,19 @@ GRADING = "it is students' work, or serves to grade it"
 OUTSIDE = "it lies outside the book"
 IGNORED = "git ignores it"
 HIDDEN = "it is hidden"
+HIDDEN_CODE = "Quarto's switches hide its code"  # Quarto publishes no source, so the author counts on that
 
+SIGN_OF_HIDDEN_CODE = re.compile(rb"(?:echo|include)\W+(?i:false)")
 EDITORS_COPY = re.compile(r".*(~|\.orig)|#.*#")  # of a file that may be private, or have a solution
 STUDENTS_WORK = {"submitted", "autograded", "submissions", "gradebook.db"}
 NBGRADER_FOLDERS = {"feedback", "solution", "source_with_tests", "exchange"}  # these lie beside `source`
 
 
-def why_private(settings: Settings, paths: Iterable[Path]) -> dict[Path, str]:
-    """Return the private ones among these absolute paths, each with the reason. A symbolic link is judged by its target too."""
+def why_private(settings: Settings, paths: Iterable[Path], *, as_pages: bool = False) -> dict[Path, str]:
+    """Return the private ones among these absolute paths, each with the reason. A symbolic link is judged by its target too.
+
+    With ``as_pages``, the question is whether the files may become pages, and not whether readers may get them.
+    """
     paths = [path for path in paths if not is_public_by_choice(settings, path)]
     if not paths:
         return {}
@@ -51,7 +58,20 @@ def why_private(settings: Settings, paths: Iterable[Path]) -> dict[Path, str]:
             paths_by_home[next(home for home in homes if is_inside(path, home))].append(path)
     for home, home_paths in paths_by_home.items():
         reason_by_path |= dict.fromkeys(git.ignored(home_paths, home), IGNORED)
-    return reason_by_path
+    if as_pages:
+        return reason_by_path
+    return {path: HIDDEN_CODE for path in paths if has_secret_code(settings, path)} | reason_by_path
+
+
+def has_secret_code(settings: Settings, path: Path) -> bool:
+    """Whether a file is a notebook whose switches hide code, or seem to if it is unreadable, and is not listed as public."""
+    may_be_notebook = path.suffix in (".ipynb", *NOTEBOOK_SIGNS) and os.path.isfile(path) and os.access(path, os.R_OK)
+    if not may_be_notebook or not SIGN_OF_HIDDEN_CODE.search(path.read_bytes()) or is_public_by_choice(settings, path):
+        return False
+    try:
+        return is_notebook(path) and hides_code(load(path, upgrade=True))
+    except (OSError, ValueError):
+        return True
 
 
 def home_folders(settings: Settings) -> list[Path]:

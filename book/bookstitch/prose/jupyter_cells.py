@@ -39,17 +39,23 @@ def convert_cells(cells: list[Any], nbformat_minor: int | None) -> None:
             cell["source"] = space_headings(cell["source"], nbformat_minor)
 
 
-def convert_front_matter(cells: list[Any]) -> None:
-    """Replace the YAML that opens a notebook by its title and its byline. Its other fields are options for other tools."""
+def front_matter(cells: list[Any]) -> dict[str, Any]:
+    """Return the fields of the YAML that opens a notebook, if any does."""
     cell = next((cell for cell in cells if cell["source"].strip()), None)
     if not cell or cell["cell_type"] == "code" or not (match := FRONT_MATTER.match(cell["source"])):
-        return
+        return {}
     try:
         fields = yaml.load(match["fields"], yaml.BaseLoader)
     except yaml.YAMLError:
+        return {}
+    return fields if isinstance(fields, dict) and any(starmap(is_option, fields.items())) else {}  # or prose between two rules
+
+
+def convert_front_matter(cells: list[Any]) -> None:
+    """Replace the YAML that opens a notebook by its title and its byline. Its other fields are options."""
+    if not (fields := front_matter(cells)):
         return
-    if not isinstance(fields, dict) or not any(starmap(is_option, fields.items())):  # prose between two rules
-        return
+    cell, match = next((cell, match) for cell in cells if (match := FRONT_MATTER.match(cell["source"])))
     title = field_text(fields.get("title", ""))
     prose = "\n".join(cell["source"] for cell in cells if cell["cell_type"] == "markdown")
     is_repeated = re.search(rf"^# +{re.escape(title)}\s*$", prose.partition("```")[0], re.MULTILINE)

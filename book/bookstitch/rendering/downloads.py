@@ -8,16 +8,22 @@ from typing import Any
 from docutils import nodes
 from sphinx import addnodes
 
+from bookstitch import privacy
 from bookstitch.notebooks.discovery import Key, Notebook
 from bookstitch.publishing import notebook_links
 from bookstitch.stitching.build_state import build_of, page_of
 
 
 def notebook_downloads(env: Any, key: Key) -> list[Path]:
-    """Return the files in which the page that is being read offers a notebook of the book. The first has the author's format."""
+    """Return the files in which the page that is being read offers a notebook of the book. The first has the author's format.
+
+    A notebook with secret code has none.
+    """
     build = build_of(env)
     page = page_of(env)
     result = build.results[key]
+    if privacy.has_secret_code(build.settings, result.demo.path):
+        return []
     if build.dry:
         return [result.demo.path]
     if key not in build.downloads:
@@ -34,6 +40,8 @@ def download_and_launch_links(env: Any, demo: Notebook) -> list[nodes.Node]:
     build = build_of(env)
     links: list[nodes.Node] = []
     download_paths = notebook_downloads(env, demo.key)
+    if not download_paths:
+        return []
     for path in download_paths:
         link_text = nodes.literal("", path.name if path.name == demo.path.name else path.suffix)
         target = "/" + build.settings.name(path)

@@ -50,11 +50,12 @@ def mark(env: Any, rendered_node: nodes.Element, result: Result, notebook: Any, 
     is_python = notebook.metadata.language_info["name"] == "python"
     has_exercises = is_python and notebook.cells == all_cells and assignment_mode(build.settings, result.demo) == "exercises"
     is_chosen_notebook = is_python and is_wholly_editable(build.settings, result)
+    has_secret_code = privacy.has_secret_code(build.settings, result.demo.path)  # a program has the earlier cells' code
     programs = Programs(env, result, all_cells)
     for cell in notebook.cells:
         box = box_by_number.get(cell.metadata.get(NUMBER))
         is_exercise = has_exercises and box is not None and is_task(cell)
-        is_chosen = is_chosen_notebook and box is not None and suits_editing(cell, box)
+        is_chosen = is_chosen_notebook and not has_secret_code and box is not None and suits_editing(cell, box)
         if not (is_exercise or is_chosen or has_tag(cell, EDITABLE)):
             continue
         location = f"{build.settings.name(result.demo.path)}: {cell_name(cell)}"
@@ -62,6 +63,8 @@ def mark(env: Any, rendered_node: nodes.Element, result: Result, notebook: Any, 
             problems.append(f"{location}: only a cell of Python code can be editable")
         elif box is None:
             problems.append(f"{location}: is editable, but its code is removed from the page")
+        elif has_secret_code:
+            problems.append(f"{location}: is editable, but {privacy.HIDDEN_CODE}; list the notebook in bookstitch_public")
         elif not build.dry:
             readers_program, trial_program = programs.for_cell(cell, location, is_exercise=is_exercise)
             box["classes"].append(CLASS)

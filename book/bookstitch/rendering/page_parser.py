@@ -93,7 +93,8 @@ def parse_chapter(document: nodes.document, result: Result, text: str) -> None:
             nbsphinx_cells.convert_cell(cell)
     with notebook_tokens(Links(document, demo), notebook) as (renderer, tokens):
         if not build.dry:  # the book theme offers this copy for download
-            write_for_page(document, ".ipynb", notebook_downloads(env, demo.key)[-1].read_text("utf8"))
+            download_paths = notebook_downloads(env, demo.key)
+            write_for_page(document, ".ipynb", download_paths[-1].read_text("utf8") if download_paths else "{}")
         if slides.has_slides(notebook.cells):
             page_of(env).has_slides = True
             slides.mark_cells(notebook.cells, tokens, demo.path.stem)

@@ -201,7 +201,7 @@ def private_uses(app: Any) -> dict[Use, str]:
     uses = {use for use in uses if use.entry not in generated_entries}
     paths = {path for use in uses for path in (use.path, use.entry)}
     reason_by_path = privacy.why_private(without_never_listed(build, paths), paths)
-    reason_by_use = {use: reason_by_path[use.path] for use in uses if use.path in reason_by_path and not is_page(app.env, use.path)}
+    reason_by_use = {use: reason_by_path[use.path] for use in uses if use.path in reason_by_path}
     return {
         use: reason for use, reason in reason_by_use.items() if not is_meant(app.env, use, reason, reason_by_path.get(use.entry))
     }
@@ -223,6 +223,10 @@ def is_meant(env: Any, use: Use, reason: str, entry_reason: str | None) -> bool:
     settings = build_of(env).settings
     path = use.path
     steps = settings.name(path).split("/")
+    if reason != privacy.CHOSEN and use.route != USED and privacy.has_secret_code(settings, path):
+        return False
+    if reason == privacy.HIDDEN_CODE or is_page(env, path):
+        return True
     if reason == privacy.CHOSEN:
         return use.route == DOWNLOADED  # `linked_files` has made plain text of the link
     if reason == privacy.UNLISTED:  # `init` leaves out names that begin with _, which snippets and static folders have

@@ -49,7 +49,7 @@ def hold_back(app: Any, config: Any, build: Build) -> None:
     withdrawn_pages = left_out_of(settings, site_map, lessons & candidates) if site_map else set()
 
     unlisted_settings = replace(settings, withheld=dict.fromkeys(withdrawn_pages, privacy.UNLISTED))
-    reason_by_page = privacy.why_private(unlisted_settings, candidates)
+    reason_by_page = privacy.why_private(unlisted_settings, candidates, as_pages=True)
     if GENERATING_EXTENSIONS.intersection(config.extensions):
         reason_by_page = {
             path: reason for path, reason in reason_by_page.items() if (path.suffix, reason) != (".rst", privacy.IGNORED)

@@ -16,13 +16,16 @@ from sphinx.application import Sphinx
 from sphinx.environment import DownloadFiles  # type: ignore[attr-defined]  # its own module differs between versions
 from sphinx.util import logging
 
+from bookstitch import privacy
 from bookstitch.assignments.public_version import cells_from_first_gap, is_assignment
+from bookstitch.notebooks.cell_options import hides_code
 from bookstitch.privacy import public
 from bookstitch.rendering.downloads import notebook_downloads
 from bookstitch.site_files import site_plan
 from bookstitch.stitching.build_state import build_of, page_of
 
 log = logging.getLogger(__name__)
+SOURCE_BUTTONS = ("download-source-button", "download-notebook-button", "launch-buttons")  # the labels of the book theme
 
 
 class StableDownloads(DownloadFiles):
@@ -55,7 +58,10 @@ def on_source(app: Sphinx, docname: str, source: list[str]) -> None:
 
 def on_read(app: Sphinx, _doctree: nodes.document) -> None:
     """Choose the file that readers get as the page's source."""
-    page_of(app.env).public_source = download_for(app.env, Path(app.env.doc2path(app.env.docname)))
+    build = build_of(app.env)
+    path = Path(app.env.doc2path(app.env.docname))
+    is_withheld = path in build.key_by_path and privacy.has_secret_code(build.settings, path)
+    page_of(app.env).public_source = None if is_withheld else download_for(app.env, path)
 
 
 def download_for(env: Any, path: Path) -> Path:
@@ -63,7 +69,9 @@ def download_for(env: Any, path: Path) -> Path:
     build = build_of(env)
     page = page_of(env)
     if path in build.key_by_path:
-        return notebook_downloads(env, build.key_by_path[path])[0]
+        if download_paths := notebook_downloads(env, build.key_by_path[path]):
+            return download_paths[0]
+        page.problems.append(f"{build.settings.name(path)}: is a download, but {privacy.HIDDEN_CODE}")
     if demo := public.read_assignment(build.settings, path):
         page.assignments[str(demo.key)] = public.teacher_notice(build.settings, demo)
         if demo.read_error:
@@ -78,7 +86,9 @@ def download_for(env: Any, path: Path) -> Path:
 
 def on_page(app: Any, docname: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
     """Write the copy of a page's source, so that the teacher's file is not in the site even for a moment."""
-    if "ipynb_source" in context:  # the book theme has copied the `.ipynb` that MyST-NB made of a Markdown notebook
+    if docname in app.env.bookstitch and app.env.bookstitch[docname].public_source is None:
+        withdraw_source(app, context)
+    if context.get("ipynb_source"):  # the book theme has copied the `.ipynb` that MyST-NB made of a Markdown notebook
         copy_path = Path(app.outdir, "_sources", docname).with_suffix(".ipynb")
         notebook = public.for_download(json.loads(copy_path.read_bytes()))
         public.write_if_changed(copy_path, public.file_text(notebook, ".ipynb"))
@@ -91,6 +101,17 @@ def on_page(app: Any, docname: str, _template: str, context: dict[str, Any], _do
         target.parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(public_path, target)
         context["sourcename"] = ""  # Sphinx then copies nothing
+
+
+def withdraw_source(app: Any, context: dict[str, Any]) -> None:
+    """Leave a page without a copy of its source, even from an earlier build, and without the buttons that would open one."""
+    for key in ("sourcename", "ipynb_source"):
+        if context.get(key):
+            Path(app.outdir, "_sources", context[key]).unlink(missing_ok=True)
+            context[key] = ""
+    buttons = context.get("header_buttons", [])
+    for group in (buttons, *(button.get("buttons", []) for button in buttons)):
+        group[:] = [button for button in group if button.get("label") not in SOURCE_BUTTONS]
 
 
 def forget_removed_words(app: Any) -> list[Any]:
@@ -120,3 +141,7 @@ def finish(app: Any) -> None:
     for notice in filter(None, dict.fromkeys(notice_by_file.values())):
         file_names = sorted(file_name for file_name in notice_by_file if notice_by_file[file_name] == notice)
         log.info("bookstitch: %s: %s", ", ".join(file_names), notice)
+    hiding_paths = [result.demo.path for result in build.results.values() if hides_code(result.demo.content)]
+    if names := sorted(settings.name(path) for path in hiding_paths if not privacy.is_public_by_choice(settings, path)):
+        notice = "offered in no download, because Quarto's switches hide code; to offer a notebook, list it in bookstitch_public"
+        log.info("bookstitch: %s: %s", ", ".join(names), notice)
