@@ -457,3 +457,25 @@ def test_log_that_was_set_aside_comes_back_after_a_killed_build(course: Lessons)
     course.execute()
     assert course.printed("lab") == "a"
     assert course.read("shop.log") == "hers"
+
+
+def test_log_that_she_has_committed_is_an_input_of_its_maker(course: Lessons) -> None:
+    course.chapter("a", adding("a"))
+    course.chapter("b", SHOW)
+    course.execute()
+    course.commit("shop.log")
+    assert course.execute() == []
+    course.write("shop.log", "hers\n")
+    course.execute()
+    assert course.printed("b") == "hers a"
+
+
+def test_own_list_that_has_doubled_starts_afresh_once_she_has_deleted_it(course: Lessons) -> None:
+    course.chapter("lab", code(DOUBLING_LESSONS["todo.json"]))
+    course.execute()
+    with pytest.raises(BookError, match="has added the same entries again"):
+        course.execute(force=True)
+    (course.root / "todo.json").unlink()
+    for _ in range(2):
+        course.execute(force=True)
+        assert course.printed("lab") == "(1,)"

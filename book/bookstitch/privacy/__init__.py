@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import os
 import re
-import unicodedata
 from collections import defaultdict
 from collections.abc import Iterable
 from pathlib import Path
 
 from bookstitch import git
+from bookstitch.config.patterns import longest_match
 from bookstitch.config.settings import Settings
 from bookstitch.files import behind_links, is_inside
 from bookstitch.notebooks.cell_options import hides_code
@@ -124,20 +124,3 @@ def is_public_by_choice(settings: Settings, path: Path) -> bool:
     guarded_names = {step.name for step in steps if step.name.startswith(".") or serves_grading(step)}
     entries = [entry for entry in settings.public if all(name in entry for name in guarded_names)]
     return longest_match(settings, entries, path) > longest_match(settings, settings.private, path)
-
-
-def longest_match(settings: Settings, entries: Iterable[str], path: Path) -> int:
-    """Return the length of the longest entry of an option that names a file or one of its folders, or 0."""
-    root = unicodedata.normalize("NFC", f"{settings.root}{os.sep}")  # a file manager copies the whole path
-    entries = (unicodedata.normalize("NFC", entry).replace(root, "/", 1) for entry in entries)
-    return max((len(entry) for entry in entries if is_named_by(entry, settings.name(path))), default=0)
-
-
-def is_named_by(entry: str, name: str) -> bool:
-    """Whether an entry matches a file's name as a line of `.gitignore` would, but in any case, and with literal brackets too."""
-    pattern = unicodedata.normalize("NFC", entry).strip().replace("\\", "/").casefold()
-    name = unicodedata.normalize("NFC", name)  # macOS may store an accent apart from its letter
-    if pattern.startswith("./"):
-        pattern = pattern.removeprefix(".")
-    is_literal_match = f"{name.casefold()}/".startswith(pattern.strip("/") + "/")
-    return is_literal_match or bool(git.parse_rules(pattern).match_file(name.casefold()))

@@ -50,20 +50,31 @@ class History:
     def starts_afresh(self) -> bool:
         return self.is_made and bool(self.adders)
 
+    @property
+    def has_versions(self) -> bool:
+        """Whether it matters which version a notebook finds. It doesn't for a file that only one notebook writes, in one go."""
+        is_continued_in_place = self.cache and self.maker
+        return bool(self.original or self.adders or len(self.steps) > 1) and not is_continued_in_place
 
-def read(settings: Settings) -> tuple[dict[Path, History], Cells]:
+    def note_adder(self, key: str) -> None:
+        self.cache = ""
+        if key not in self.adders:
+            self.adders.append(key)
+
+
+def read_histories(settings: Settings) -> tuple[dict[Path, History], Cells]:
     content = store.read(settings.root / ORIGINALS / FILE_NAME) or {"files": upgrade.rows(settings), "cells": {}}
     histories = {Path(os.path.normpath(settings.root / name)): History(**row) for name, row in content["files"].items()}
     return histories, content["cells"]
 
 
-def save(settings: Settings, histories: Mapping[Path, History], cells: Cells) -> None:
+def save_histories(settings: Settings, histories: Mapping[Path, History], cells: Cells) -> None:
     rows = {settings.name(whole): asdict(history) for whole, history in histories.items()}
     write_atomically(vault.make_folder(settings) / FILE_NAME, json.dumps({"files": rows, "cells": cells}))
 
 
 def load(settings: Settings) -> dict[Path, History]:
-    return read(settings)[0]
+    return read_histories(settings)[0]
 
 
 def made_wholes(settings: Settings) -> dict[Path, History]:
