@@ -302,7 +302,7 @@ def test_doubled_entry_is_asked_about_once(course: Lessons, name: str) -> None:
     course.chapter("lab", code(source))
     try_in_jupyter(course, source)
     her_content = (course.root / name).read_bytes()
-    with pytest.raises(BookError, match=f"has added the same entries again to {name}; if Jupyter"):
+    with pytest.raises(BookError, match=f"has added the same entries again to {name} .*; if Jupyter"):
         course.execute()
     assert (course.root / name).read_bytes() == her_content
     (course.root / name).unlink()
