@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from bookmaker import MANUAL, code, markdown
+from bookstitch import git
 from bookstitch.problems import BookError
 from lessons import PAUSE, Lessons
 
@@ -373,10 +374,12 @@ def test_paid_list_from_jupyter_is_continued_and_comes_back(course: Lessons) -> 
 
 def test_lesson_that_looks_like_a_cache_of_her_list_shows_one_new_entry_at_each_build(course: Lessons) -> None:
     course.write("shop.log", "hers\n")
-    course.chapter("lab", code("import os\nif os.path.exists('shop.log'): open('shop.log').read()"), adding("new"), SHOW)
+    course.chapter(
+        "lab", code("import os\nif os.path.exists('shop.log'): open('shop.log').read()\n" + DOUBLING_LESSONS["shop.log"])
+    )
     for _ in range(3):
         course.execute(force=True)
-        assert course.printed("lab") == "hers new"
+        assert course.printed("lab") == "(2,)"
         assert course.read("shop.log") == "hers\n"
 
 
@@ -479,3 +482,26 @@ def test_own_list_that_has_doubled_starts_afresh_once_she_has_deleted_it(course:
     for _ in range(2):
         course.execute(force=True)
         assert course.printed("lab") == "(1,)"
+
+
+@pytest.mark.parametrize(("command", "count"), [("restore", 2), ("add", 3)])
+def test_try_in_jupyter_on_a_committed_database_is_asked_about(course: Lessons, command: str, count: int) -> None:
+    course.chapter("lab", code(ADD_PEAR))
+    try_in_jupyter(course, ADD_PEAR)
+    course.commit("shop.db")
+    try_in_jupyter(course, ADD_PEAR)
+    with pytest.raises(BookError, match=f"`git {command}`"):
+        course.execute()
+    git.run(course.root, command, "shop.db")
+    course.execute()
+    assert course.printed("lab") == f"({count},)"
+
+
+def test_kernel_that_has_only_read_a_lessons_database_can_go_on_after_a_build(course: Lessons) -> None:
+    course.chapter("lab", code(ADD_PEAR))
+    course.execute()
+    with closing(sqlite3.connect(course.root / "shop.db", isolation_level=None)) as database:
+        database.execute(COUNT).fetchall()
+        course.execute(force=True)
+        database.execute(FILL[1])
+    assert course.printed("lab") == "(1,)"

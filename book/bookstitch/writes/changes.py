@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from bookstitch import git
 from bookstitch.caching.traces import Version
 from bookstitch.writes import doubling, vault
 from bookstitch.writes.ledger import Ledger
@@ -40,7 +41,8 @@ def enter(ledger: Ledger, key: str, changes: Mapping[Path, Change], copies: vaul
             update.apply()
         if updates:
             ledger.save()
-    return [f"{DOUBLED} {ledger.settings.name(update.whole)}" for update in updates if update.needs_author]
+    doubled_names = sorted(ledger.settings.name(update.whole) for update in updates if update.needs_author)
+    return [f"{DOUBLED} {', '.join(doubled_names)}"] if doubled_names else []
 
 
 class Update:
@@ -112,8 +114,13 @@ class Update:
         is_guarded = change.is_tested_for and (history.is_tested_for or not history.maker)
         may_be_cache = is_guarded and change.is_read_first and not is_declared and self.key not in history.adders
         is_log = change.adds and not may_be_cache
-        may_be_old_output = is_left_over or (is_authors and change.is_shown and not is_declared)
-        growth = self.growth(is_log=is_log) if may_be_cache or may_be_old_output else doubling.NO_GROWTH
+        copy = self.copies.get((self.whole, change.before.get(self.whole)))
+        is_confirmed = is_authors and is_declared and not (copy and git.differs_from_index(self.whole, copy.path))
+        may_be_old_output = is_left_over or (is_authors and change.is_shown and not is_confirmed)
+        growth = doubling.NO_GROWTH
+        if copy and (may_be_cache or may_be_old_output):
+            # A list of hers is not continued if its new entries differ only in a time or an id.
+            growth = doubling.compare(copy.path, self.whole, ignores_numbers=is_log or (is_left_over and not history.maker))
 
         if is_left_over and (is_log or (growth.is_doubled and not history.maker)):
             name = self.ledger.settings.name(self.whole)
@@ -127,7 +134,3 @@ class Update:
                 history.original = "" if history.maker else history.original
         elif change.adds or (history.is_made and not is_left_over):
             history.note_adder(self.key)
-
-    def growth(self, *, is_log: bool) -> doubling.Growth:
-        copy = self.copies.get((self.whole, self.change.before.get(self.whole)))
-        return doubling.compare(copy.path, self.whole, ignores_numbers=is_log) if copy else doubling.NO_GROWTH
