@@ -79,7 +79,8 @@ def test_prose_is_shown_while_a_demo_runs_and_new_code_ends_the_run(course):
 @pytest.mark.slow
 def test_a_file_that_a_chapter_overwrites_for_a_while_does_not_stay_in_a_page(course, tmp_path):
     course.write("notes.txt", "originaltext")
-    course.chapter("fit", code("with open('notes.txt', 'w') as f: f.write('over' + 'written')"), code(WAIT_FOR_GO + "6 * 7007"))
+    rewriting = "old_text = open('notes.txt').read()\nwith open('notes.txt', 'w') as f: f.write('over' + 'written')"
+    course.chapter("fit", code(rewriting), code(WAIT_FOR_GO + "6 * 7007"))
     with serving(course) as wait_for:
         wait_until(lambda: (course.root / "notes.txt").read_text() == "overwritten")
         course.toc("*", text="Friday [notes](notes.txt)\n```{literalinclude} notes.txt\n```")

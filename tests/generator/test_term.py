@@ -329,14 +329,11 @@ def test_co_author_with_an_older_bookstitch_is_not_told_to_downgrade_the_workflo
 
 
 @pytest.mark.slow
-def test_deleting_an_old_output_publishes_the_new_one(course):
+def test_linked_table_is_published_as_its_lesson_makes_it(course):
     course.write("week1/table.csv", "zebrafirst")
     course.chapter("week1/lab", markdown("# Lab\n\n[Table](table.csv)"), code("open('table.csv', 'w').write('zebra' + 'second')"))
     init(course, run=True)
-    assert "delete it and build again" in course.build().text
-    assert public_words(course) == {"first"}
-    (course.root / "week1/table.csv").unlink()
-    course.build()
+    assert "week1/table.csv is made anew by a notebook; your version is" in course.build().text
     assert public_words(course) == {"second"}
 
 
