@@ -414,11 +414,10 @@ def test_linked_file_follows_its_page_after_a_try_in_jupyter(course: Lessons, so
     assert course.execute() == []
 
 
-def test_linked_data_that_native_code_reads_and_rewrites_comes_back(course: Lessons) -> None:
+@pytest.mark.parametrize("write", ["table.write_csv('rain.csv')", "table.to_pandas().to_csv('rain.csv')"])
+def test_linked_data_that_native_code_has_read_comes_back(course: Lessons, write: str) -> None:
     course.write("rain.csv", "mm\n1\n2\n")
-    course.chapter(
-        "lab", markdown("[Data](rain.csv)"), code("import polars\npolars.read_csv('rain.csv')[:1].write_csv('rain.csv')")
-    )
+    course.chapter("lab", markdown("[Data](rain.csv)"), code(f"import polars\ntable = polars.read_csv('rain.csv')[:1]\n{write}"))
     course.execute()
     assert course.read("rain.csv") == "mm\n1\n2\n"
 
@@ -505,3 +504,66 @@ def test_kernel_that_has_only_read_a_lessons_database_can_go_on_after_a_build(co
         course.execute(force=True)
         database.execute(FILL[1])
     assert course.printed("lab") == "(1,)"
+
+
+def test_her_new_table_replaces_a_download_that_a_later_chapter_cleans(course: Lessons) -> None:
+    course.chapter(
+        "a", code("import os\nif not os.path.exists('rain.csv'):\n    with open('rain.csv', 'w') as file: file.write('old')")
+    )
+    course.chapter(
+        "b", code("text = open('rain.csv').read().upper()\nwith open('rain.csv', 'w') as file: file.write(text)\nprint(text)")
+    )
+    course.execute()
+    course.write("rain.csv", "new")
+    course.execute()
+    assert course.printed("b") == "NEW"
+    assert course.read("rain.csv") == "new"
+
+
+PAID_JSON = """import json, os, time
+try:
+    with open('NAME') as file: known = json.load(file)
+except ERROR:
+    known = {}
+for question in set(QUESTIONS).difference(known):
+    os.mkdir('../paid-' + question)
+    known[question] = 'yes'
+with open('NAME', 'w') as file: json.dump(known | {'updated': time.time()}, file)"""
+
+
+@pytest.mark.parametrize(("name", "error"), [("answers.json", "FileNotFoundError"), ("cache.json", "OSError")])
+def test_two_chapters_share_their_paid_answers(course: Lessons, name: str, error: str) -> None:
+    source = PAID_JSON.replace("NAME", name).replace("ERROR", error)
+    course.chapter("a", code(source.replace("QUESTIONS", "'a'")))
+    for questions in ("ab", "abc", "abcd"):
+        course.chapter("b", code(source.replace("QUESTIONS", repr(questions))))
+        course.execute()
+    assert course.read(name).count("yes") == 4
+
+
+def test_committed_database_that_is_named_a_cache_is_continued(course: Lessons) -> None:
+    course.chapter("lab", code(ADD_PEAR.replace("shop.db", "cache.db")))
+    course.execute()
+    course.commit("cache.db")
+    for count in (2, 3):
+        course.execute(force=True)
+        assert course.printed("lab") == f"({count},)"
+
+
+def test_scratch_file_of_two_chapters_costs_no_runs_and_no_room(course: Lessons) -> None:
+    for name in "ab":
+        course.chapter(name, code("import os\nwith open('kit.py', 'w') as file: file.write(os.urandom(4).hex())"))
+    course.chapter("c", code(sql("select 1", name=":memory:")))
+    course.execute()
+    assert course.execute(force=True, only=["a.ipynb", "c.ipynb"]) == ["a.ipynb", "c.ipynb"]
+    course.execute(force=True, only=["a.ipynb", "b.ipynb"])
+    assert course.execute() == []
+    assert len(course.kept_versions("kit.py")) == 1
+
+
+def test_outputs_are_still_the_notebooks_after_she_has_deleted_the_old_versions(course: Lessons) -> None:
+    for text in ("old", "new"):
+        course.chapter("lab", code(f"%%writefile table.csv\n{text}"))
+        course.execute()
+        shutil.rmtree(course.root / ".bookstitch-originals")
+    assert course.read("table.csv") == "new\n"

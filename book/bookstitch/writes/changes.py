@@ -83,7 +83,8 @@ class Update:
             history.answer_of = self.key if change.is_answer else ""
         old_step = ledger.old_steps.pop((self.key, self.whole), "")
         if old_step not in ("", history.original, *history.steps.values()):
-            vault.delete_duplicate(ledger.settings, self.whole, old_step)
+            is_plain_output = history.is_made and not history.adders  # in Jupyter, the run would have overwritten it too
+            vault.delete(ledger.settings, self.whole, old_step, only_if_same=not is_plain_output)
         ledger.written_wholes.add(self.whole)
         ledger.touched_files.update({self.whole, *change.before})
 
@@ -117,20 +118,18 @@ class Update:
         copy = self.copies.get((self.whole, change.before.get(self.whole)))
         is_confirmed = is_authors and is_declared and not (copy and git.differs_from_index(self.whole, copy.path))
         may_be_old_output = is_left_over or (is_authors and change.is_shown and not is_confirmed)
-        growth = doubling.NO_GROWTH
-        if copy and (may_be_cache or may_be_old_output):
-            # A list of hers is not continued if its new entries differ only in a time or an id.
-            growth = doubling.compare(copy.path, self.whole, ignores_numbers=is_log or (is_left_over and not history.maker))
+        growth = doubling.compare(copy.path, self.whole) if copy and (may_be_cache or may_be_old_output) else doubling.NO_GROWTH
+        is_doubled = growth.repeated_share > (0.5 if may_be_cache else 0)  # two long answers may have a line in common
 
-        if is_left_over and (is_log or (growth.is_doubled and not history.maker)):
+        if is_left_over and (is_log or (is_doubled and not history.maker)):
             name = self.ledger.settings.name(self.whole)
             self.ledger.reasons_to_run[self.key] = f"it has continued {name}, and starts without its additions from now on"
             history.note_adder(self.key)
-        elif growth.is_doubled and may_be_old_output:
+        elif is_doubled and may_be_old_output:
             self.needs_author = history.is_doubted = True
-        elif may_be_cache and not growth.is_doubled:
+        elif may_be_cache and not is_doubled:
             if growth.is_extended:
                 history.cache = self.found
                 history.original = "" if history.maker else history.original
-        elif change.adds or (history.is_made and not is_left_over):
+        elif change.adds:
             history.note_adder(self.key)

@@ -1,6 +1,6 @@
 """What the `ledger` knows about each *whole*: a written file, or all the files of a store.
 
-The histories are kept beside the `vault`, and not in `_build`, which authors delete freely.
+The histories are saved both beside the `vault` and in `_build`, since the author may delete either.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from bookstitch.caching import store
@@ -63,14 +63,17 @@ class History:
 
 
 def read_histories(settings: Settings) -> tuple[dict[Path, History], Cells]:
-    content = store.read(settings.root / ORIGINALS / FILE_NAME) or {"files": upgrade.rows(settings), "cells": {}}
+    saved_content = store.read(settings.root / ORIGINALS / FILE_NAME) or store.read(settings.cache / FILE_NAME)
+    content = saved_content or {"files": upgrade.rows(settings), "cells": {}}
     histories = {Path(os.path.normpath(settings.root / name)): History(**row) for name, row in content["files"].items()}
     return histories, content["cells"]
 
 
 def save_histories(settings: Settings, histories: Mapping[Path, History], cells: Cells) -> None:
-    rows = {settings.name(whole): asdict(history) for whole, history in histories.items()}
-    write_atomically(vault.make_folder(settings) / FILE_NAME, json.dumps({"files": rows, "cells": cells}))
+    rows = {settings.name(whole): vars(history) for whole, history in histories.items()}
+    text = json.dumps({"files": rows, "cells": cells})
+    for folder in (vault.make_folder(settings), settings.cache):
+        write_atomically(folder / FILE_NAME, text)
 
 
 def load(settings: Settings) -> dict[Path, History]:
