@@ -10,6 +10,7 @@ import threading
 import time
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 from support import skip_marks
@@ -190,6 +191,7 @@ def test_source_and_transcripts_are_wrapped_and_what_a_cell_printed_is_not(
     assert ("bookstitch-line" in page["body"]) is wraps
 
 
+@patch.dict(os.environ)  # `drawn` turns off the plots of every kernel that a later test starts
 def test_drawing_code_can_import_sibling_modules_and_leaves_none_imported(tmp_path: Path) -> None:
     (tmp_path / "colours.py").write_text("INK = 'black'\n")
     (tmp_path / "json.py").write_text("raise ImportError('the neighbour of that name')\n")
