@@ -101,7 +101,7 @@ class Author:
         return {name: run_python(checkout, self.sources[name], {}).strip() for name in sorted(self.sources)}
 
 
-@pytest.mark.parametrize("seed", range(int(os.environ.get("SEEDS", "4"))))
+@pytest.mark.parametrize("seed", range(6))
 def test_pages_equal_those_of_a_fresh_checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     monkeypatch.setattr(runner, "run_cells", run_cells)
     course = Lessons(tmp_path / "course")
