@@ -40,10 +40,10 @@ def test_new_value_of_a_key_is_no_loss(tmp_path: Path) -> None:
 
 
 def test_rows_of_a_table_with_any_name_are_read_without_their_ids(tmp_path: Path) -> None:
-    with closing(sqlite3.connect(tmp_path / "what? #1.db", isolation_level=None)) as database:
+    with closing(sqlite3.connect(tmp_path / "week #1, 100%41.db", isolation_level=None)) as database:
         database.execute('''create table "a ""b""" (id integer primary key, "from")''')
         database.execute('''insert into "a ""b""" values (1, 'x'), (2, 'x')''')
-    assert list(doubling.entries(tmp_path / "what? #1.db")) == [('a "b"', "('x',)")] * 2
+    assert list(doubling.entries(tmp_path / "week #1, 100%41.db")) == [('a "b"', "('x',)")] * 2
 
 
 def test_damaged_file_raises_nothing_and_doubles_nothing_of_itself(tmp_path: Path) -> None:
