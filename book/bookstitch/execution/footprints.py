@@ -1,4 +1,4 @@
-"""What the last run of each notebook has read and written, by its result or failure. `passes` orders the runs by that."""
+"""The files that the last run of each notebook has used, by its result or failure. `passes` orders the runs by that."""
 
 from __future__ import annotations
 

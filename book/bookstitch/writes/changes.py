@@ -19,7 +19,7 @@ DOUBLED = "has added the same entries again to"
 
 
 class Change(NamedTuple):
-    """What one run has done to one whole."""
+    """One run's change to one whole."""
 
     before: dict[Path, Version]  # of each of its files
     adds: bool  # the run has opened it as a log, a database or a store

@@ -1,4 +1,4 @@
-"""What the `ledger` knows about each *whole*: a written file, or all the files of a store.
+"""The `ledger`'s record of each *whole*: a written file, or all the files of a store.
 
 The histories are saved both beside the `vault` and in `_build`, since the author may delete either.
 """
