@@ -555,7 +555,8 @@ def test_scratch_file_of_two_chapters_costs_no_runs_and_no_room(course: Lessons)
         course.chapter(name, code("import os\nwith open('kit.py', 'w') as file: file.write(os.urandom(4).hex())"))
     course.chapter("c", code(sql("select 1", name=":memory:")))
     course.execute()
-    assert course.execute(force=True, only=["a.ipynb", "c.ipynb"]) == ["a.ipynb", "c.ipynb"]
+    course.execute(force=True, only=["a.ipynb"])
+    assert course.execute() == []
     course.execute(force=True, only=["a.ipynb", "b.ipynb"])
     assert course.execute() == []
     assert len(course.kept_versions("kit.py")) == 1
