@@ -54,8 +54,8 @@ class Update:
         self.whole = whole
         self.change = change
         self.copies = copies
-        self.found = vault.stamp_of(change.before)  # the version that the run has replaced
-        self.history = ledger.current(whole, self.found)
+        self.found_version = vault.stamp_of(change.before)  # the version that the run has replaced
+        self.history = ledger.current(whole, self.found_version)
         self.history.is_foreign = change.is_foreign
         self.is_left_alone = ledger.is_left_alone(whole)
         self.needs_author = False  # only she can say whether the run's outputs are right
@@ -64,14 +64,15 @@ class Update:
         ledger = self.ledger
         history = self.history
         change = self.change
-        if self.found == history.original and any(version and version[1] > ledger.began_ns for version in change.before.values()):
+        is_from_this_pass = any(version and version[1] > ledger.began_ns for version in change.before.values())
+        if self.found_version == history.original and is_from_this_pass:
             ledger.edited_files.add(self.whole)
         if change.continues and not (history.original or self.is_left_alone) and ledger.is_declared(self.whole):
-            history.original = self.found
+            history.original = self.found_version
         self.keep_found_version()
         if change.continues and not self.is_left_alone:
             self.learn()
-        elif not self.found and (history.is_made or not history.original):
+        elif not self.found_version and (history.is_made or not history.original):
             history.maker = self.key
             history.is_tested_for = change.is_tested_for
             if change.adds and not change.is_tested_for:
@@ -92,12 +93,12 @@ class Update:
         """Keep it if the author or another notebook needs it, and decide whether hers comes back."""
         ledger = self.ledger
         history = self.history
-        if self.found and self.found == history.original:
+        if self.found_version and self.found_version == history.original:
             is_kept = vault.keep(ledger.settings, self.change.before, self.copies)
             if self.is_left_alone or not is_kept:
-                ledger.report_change(self.whole, self.found if is_kept else "")
+                ledger.report_change(self.whole, self.found_version if is_kept else "")
                 history.original = ""
-        elif self.found not in ("", history.steps.get(self.key)) and not self.is_left_alone:
+        elif self.found_version not in ("", history.steps.get(self.key)) and not self.is_left_alone:
             vault.keep(ledger.settings, self.change.before, self.copies)
         is_made_anew = self.change.is_anew or history.starts_afresh
         if history.original and (self.change.is_output or (is_made_anew and self.whole in ledger.linked_files)):
@@ -108,10 +109,10 @@ class Update:
         history = self.history
         change = self.change
         is_declared = self.ledger.is_declared(self.whole)
-        if self.found == history.original and history.maker != self.key and not (history.adders or history.cache):
+        if self.found_version == history.original and history.maker != self.key and not (history.adders or history.cache):
             history.maker = ""  # she has taken over another notebook's file
-        is_authors = self.found == history.original and (is_declared or history.maker not in self.ledger.notebooks)
-        is_left_over = not is_authors and self.found not in self.ledger.earlier_versions(history, self.key)
+        is_authors = self.found_version == history.original and (is_declared or history.maker not in self.ledger.notebooks)
+        is_left_over = not is_authors and self.found_version not in self.ledger.earlier_versions(history, self.key)
         is_guarded = change.is_tested_for and (history.is_tested_for or not history.maker)
         may_be_cache = is_guarded and change.is_read_first and not is_declared and self.key not in history.adders
         is_log = change.adds and not may_be_cache
@@ -129,7 +130,7 @@ class Update:
             self.needs_author = history.is_doubted = True
         elif may_be_cache and not is_doubled:
             if growth.is_extended:
-                history.cache = self.found
+                history.cache = self.found_version
                 history.original = "" if history.maker else history.original
         elif change.adds:
             history.note_adder(self.key)
