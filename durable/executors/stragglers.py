@@ -27,10 +27,10 @@ def warn_of_step(workflow_id: str, step: Pending, problem: str) -> None:
 class Stragglers:
     """The stragglers of one node."""
 
-    def __init__(self) -> None:
+    def __init__(self, on_end: Callable[[str], None]) -> None:
         self._bodies_by_id: dict[str, dict[object, Pending]] = {}
         """By workflow id. Each body has the operation that it belongs to: its call, or the child from which it is inherited."""
-        self.on_end: Callable[[str], None] = lambda workflow_id: None
+        self._on_end = on_end
         """Called whenever a straggler of an id has ended."""
         self._ancestor_ids_by_body: dict[object, set[str]] = {}
         """The ids that have inherited each body."""
@@ -62,7 +62,7 @@ class Stragglers:
     def _remove(self, workflow_id: str, body: object) -> None:
         if (bodies := self._bodies_by_id.get(workflow_id)) is not None:
             bodies.pop(body, None)
-            self.on_end(workflow_id)
+            self._on_end(workflow_id)
             if not bodies:
                 del self._bodies_by_id[workflow_id]
                 if (callback := self._callback_by_id.pop(workflow_id, None)) is not None:
