@@ -1,4 +1,4 @@
-"""A row of `CALL_OPTIONS` is all that an option needs, for ``ctx.call`` and ``saga.call`` alike."""
+"""A row of `CALL_OPTIONS` makes a keyword an option of ``ctx.call`` and ``saga.call`` alike."""
 
 import asyncio
 
