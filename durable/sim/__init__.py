@@ -8,5 +8,5 @@ Read in this order:
 3. `records` and `membership_monitor` (the trace), `invariants`, `faults` (fault injection), `__main__` (playing many seeds).
 
 Two packages build on these: `trials` gives whole clusters their workloads and invariants, and `experiments` makes measurements and
-transcripts. Production code never imports any of this; `durable.testing` shares the loop.
+transcripts. Nothing else imports any of this; `durable.testing` shares only `durable.timeless`.
 """

@@ -1,7 +1,7 @@
 """The options of a call: the keywords that ``ctx.call`` and ``saga.call`` keep for themselves, and do not pass to the function.
 
 An option overrides a setting of the function's decorator for one call. If the function has a parameter of that name, the value
-goes to the function instead. To add an option, give it a row in `CALL_OPTIONS`.
+goes to the function instead. `CALL_OPTIONS` declares them, and ``CONTRIBUTING.md`` says how to add one.
 """
 
 from __future__ import annotations
