@@ -9,7 +9,9 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
+
+import msgspec
 
 from durable.errors import WorkflowError
 from durable.journal.retry import RetryPolicy, checked_policy, for_errors_of, repeats_any_error
@@ -23,7 +25,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("durable")
 
 
-class CallOption(NamedTuple):
+class CallOption(msgspec.Struct, frozen=True):
     field: str
     """The field of `CallWork` that it sets."""
     read: Callable[[Function[..., Any], Any], Any]
@@ -49,7 +51,11 @@ CALL_OPTIONS = {
 
 def pop_options(kwargs: dict[str, Any]) -> dict[str, Any]:
     """Remove the keywords that have the name of an option, and return them."""
-    return {name: kwargs.pop(name) for name in CALL_OPTIONS if name in kwargs}
+    options = {}
+    for name in CALL_OPTIONS:
+        if name in kwargs:
+            options[name] = kwargs.pop(name)
+    return options
 
 
 def split_options(
@@ -59,8 +65,7 @@ def split_options(
     options_for_function = {name: value for name, value in options.items() if function.takes_option(name, value, len(args))}
     if options_for_function and _is_recorded_without_options(machine, function, args, kwargs):
         options_for_function = {}
-    options_for_call = {name: value for name, value in options.items() if name not in options_for_function}
-    if function.takes_any and options_for_call:
+    if function.takes_any and options.keys() - options_for_function.keys():
         function.takes_any = False  # the log says it once
         log.warning(
             "ctx.call(%s, …) has %s, which is for the call: the function does not get it. To pass it to the function, write "
@@ -71,8 +76,8 @@ def split_options(
             next(iter(options)),
         )
     work_fields = {}
-    for name, value in options_for_call.items():
-        if value is not None:
+    for name, value in options.items():
+        if value is not None and name not in options_for_function:
             option = CALL_OPTIONS[name]
             work_fields[option.field] = option.read(function, value)
     return {**kwargs, **options_for_function}, work_fields
