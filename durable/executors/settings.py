@@ -1,4 +1,4 @@
-"""What a `FunctionRunner` is given when it is made."""
+"""The settings that a `FunctionRunner` is given when it is made."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What an execution hears of another's end."""
+"""An execution hears why another has failed."""
 
 from __future__ import annotations
 
