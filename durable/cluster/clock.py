@@ -48,6 +48,11 @@ class ClusterClock:
     def at_least(self, now_ms: int) -> None:
         self._clock.at_least(now_ms)
 
+    def catch_up(self, recorded_ms: int) -> None:
+        """Move up to the time that a partition has recorded, as far as a voter's clock confirms it."""
+        if self._given_clock is None:
+            self._clock.at_least(self._wall.confirmed_ms(recorded_ms))
+
     def own_ms(self) -> int:
         """Return what this machine's clock shows, right or wrong."""
         return self._given_clock.now_ms() if self._given_clock else int(self._wall.own_s() * 1000)

@@ -23,14 +23,14 @@ from typing import Any
 from durable.postgres.columns import LOAD
 from durable.postgres.log import PostgresLog
 from durable.postgres.reconnecting import LIGHTLY, ReconnectingConnection
+from durable.postgres.worker_session import HAS_LEASE
 
-TAKE_OVER = """
+TAKE_OVER = f"""
     on conflict (token) do update
     set (id, at) = (default, default),
         (workflow, body, asker, answer) = (excluded.workflow, excluded.body, excluded.asker, excluded.answer)
-    where r.answer is not null and (r.asker = excluded.asker or not exists (
-        select from durable.workers
-        where session = r.asker and greatest(renewed_at, pg_postmaster_start_time()) + lease > clock_timestamp()))"""
+    where r.answer is not null
+      and (r.asker = excluded.asker or not exists (select from durable.workers where session = r.asker and {HAS_LEASE}))"""
 """Takes a token from a submit that was refused, or from the reservation of a worker that is gone or whose lease has run out."""
 _LOCK_KEY = "hashtextextended(wanted.id, 'durable.requests'::regclass::oid::bigint)"
 LOCK_ID = f"""

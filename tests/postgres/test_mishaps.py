@@ -414,4 +414,4 @@ async def test_worker_that_lost_contact_declares_no_peer_dead_for_one_lease(db: 
             else:  # the database has answered nobody for a lease
                 connections, beaten_s = session._contact
                 session._contact = connections, beaten_s - 3600
-        assert await session._judge([(rival, renewed_at, 0, True, False, False)]) == set()
+        assert await session._judge([(rival, renewed_at, 0, 0, False)]) == set()

@@ -18,8 +18,9 @@ from durable.world import SystemClock, VotedWallClock
 
 require()
 from durable import postgres, prometheus
-from durable.postgres import assignment, log, pool, request_queue, schema, surveys
+from durable.postgres import assignment, log, pool, request_queue, schema, surveys, worker_session
 from durable.postgres.database import Database
+from durable.postgres.id_reservations import token_of
 from durable.postgres.reconnecting import ReconnectingConnection
 
 pytestmark = pytest.mark.slow
@@ -182,6 +183,27 @@ def test_clock_that_jumps_and_is_put_right_fires_no_timer_and_purges_nothing(db,
             assert runtime.purge(30 * DAY_S) == []
 
 
+@pytest.mark.parametrize("slow", ["own", "server"])
+def test_correcting_a_slow_clock_fires_no_timer_that_a_right_worker_has_set(db, errors_s, slow):
+    with durable.open(db.url) as runtime:
+        runtime.submit(trial, 50, "sleeper")
+        wait_for(lambda: runtime.handle("sleeper").status() is Status.WAITING, "the sleep")
+    errors_s[slow] = -55
+    with durable.open(f"{db.url}&lease=2") as runtime:
+        errors_s[slow] = 0
+        runtime.submit(trial, 2.0, "probe").result(60)  # long enough for a renewal and the alarm
+        assert runtime.handle("sleeper").status() is Status.WAITING
+
+
+def test_lead_that_no_clock_confirms_stays_in_its_partition(db, monkeypatch):
+    with monkeypatch.context() as on_the_worker:
+        shift_clock(on_the_worker, DAY_S)
+        with durable.open(db.url) as runtime:
+            runtime.submit(remind, workflow_id="ahead").result()
+    with durable.open(db.url) as runtime:
+        assert runtime.submit(remind, workflow_id="elsewhere").metadata().created_at / 1000 < time.time() + 5
+
+
 @pytest.mark.parametrize(("skew_s", "words"), [(3600, "s ahead of"), (-3600, "s behind")])
 def test_worker_does_not_start_if_the_two_clocks_are_far_apart(db, errors_s, skew_s, words):
     errors_s["own"] = skew_s
@@ -226,6 +248,44 @@ def test_partitions_that_are_ahead_are_named_and_come_back_after_a_stop(db, monk
     run_with_lead(3600)
     with durable.open(db.url):
         assert "the time of 1 partitions is up to 3" in caplog.text
+
+
+def boot_with_a_fast_clock(db):
+    """Return a URL by which the server seems to have started two hours from now."""
+    db.sql(
+        "create function durable.pg_postmaster_start_time() returns timestamptz language sql "
+        "as $$ select pg_catalog.pg_postmaster_start_time() + interval '2 hours' $$"
+    )
+    return f"{db.url}&lease=2&options=-csearch_path%3D{db.name},pg_catalog"
+
+
+@pytest.mark.parametrize("session", [7, -7], ids=["with a lock", "behind a pooler"])
+@pytest.mark.parametrize("renewed", ["-3 seconds", "2 hours"], ids=["died after the correction", "died before it"])
+def test_dead_worker_is_replaced_after_the_servers_clock_was_set_back(db, session, renewed):
+    url = boot_with_a_fast_clock(db)
+    db.sql(worker_session.REGISTER, session, "dead", "2 seconds")
+    db.sql("update durable.workers set renewed_at = now() + %s::interval", renewed)
+    db.sql("update durable.partitions set session = %s", session)
+    with durable.open(url) as runtime:
+        assert runtime.submit(trial, 0).result(20) is None
+
+
+def test_live_worker_stays_when_the_servers_clock_is_set_back(db):
+    db.sql(worker_session.REGISTER, -7, "behind a pooler", "1 hour")
+    db.sql("update durable.workers set renewed_at = now() + interval '2 hours'")
+    with durable.open(db.url):
+        time.sleep(3 * worker_session.GRACE_S)
+        assert db.one("select count(*) from durable.workers") == 2
+
+
+def test_id_that_a_dead_worker_has_reserved_is_free_after_the_servers_clock_was_set_back(db):
+    url = boot_with_a_fast_clock(db)
+    db.sql(worker_session.REGISTER, 7, "dead", "0")
+    reserve = "insert into durable.requests (token, partition, workflow_id, body, asker, answer) values (%s, 0, 'a', '', 7, '')"
+    db.sql(reserve, token_of("a"))
+    with durable.connect(url, patience=30) as client:
+        client.submit(remind, workflow_id="a")
+    assert db.sql("select workflow from durable.requests where answer is null") == [(remind.name,)]
 
 
 # --- a schema without its rows
