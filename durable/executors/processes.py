@@ -281,7 +281,7 @@ def main(parent_pid: int) -> None:
             retry_policy = function.retry
             reply = CallReply(_run_function(function, order.call, order.value_bytes_max, send_frame))
         except BaseException as error:
-            reply = CallReply.from_error(error, retry_policy)
+            reply = CallReply.from_error(error, retry_policy, order.value_bytes_max)
         send_frame(reply)
 
 
