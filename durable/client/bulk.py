@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from itertools import groupby
+from itertools import groupby, islice
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from msgspec.structs import replace
 
-from durable.errors import DurableError, SagaRollbackFailed
+from durable.errors import DurableError, OutcomeUnknown, SagaRollbackFailed, WorkflowError, WorkflowNotFound
 from durable.journal.entries import Status, WorkflowMetadata
 from durable.journal.failures import is_unstarted_child
 
@@ -89,13 +89,35 @@ async def in_waves(
 ) -> dict[str, DurableError]:
     """Act on each id, and return the refusals. Ids of equal rank form a wave, which is recorded before a higher one begins."""
     refusals = dict[str, DurableError]()
+    for _, wave in groupby(sorted(ids, key=rank), rank):
+        while batch_ids := list(islice(wave, AT_ONCE)):
+            refusals |= await _act_until_answered(act, batch_ids)
+    return refusals
+
+
+async def _act_until_answered(act: Callable[[str], Awaitable[None]], ids: list[str]) -> dict[str, DurableError]:
+    """Act on all ids at once, and return the errors. ``act`` must be safe to repeat.
+
+    A worker that is busy or being replaced carries out a request after its caller has stopped waiting. So the requests whose
+    outcome is unknown are repeated, until a round of repeats brings no answer.
+    """
+    errors = dict[str, DurableError]()
 
     async def attempt(workflow_id: str) -> None:
         try:
             await act(workflow_id)
+            errors.pop(workflow_id, None)
         except DurableError as error:
-            refusals[workflow_id] = error
+            # An earlier attempt may have taken effect, although the store is out of reach now, or has purged the execution since.
+            is_verdict = isinstance(error, WorkflowError) and not isinstance(error, WorkflowNotFound)
+            if is_verdict or workflow_id not in errors:
+                errors[workflow_id] = error
 
-    for _, wave in groupby(sorted(ids, key=rank), rank):
-        await in_batches(attempt, list(wave))
-    return refusals
+    async def ask_round(asked_ids: list[str]) -> list[str]:
+        await asyncio.gather(*map(attempt, asked_ids))
+        return [each for each in asked_ids if isinstance(errors.get(each), OutcomeUnknown)]
+
+    unknown_ids = await ask_round(ids)
+    while (still_unknown_ids := await ask_round(unknown_ids)) != unknown_ids:
+        unknown_ids = still_unknown_ids
+    return errors

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from durable.client.arguments import checked_statuses
 from durable.client.bulk import Matches, in_batches, in_waves
 from durable.client.listing import Retried
-from durable.client.requests import JournalOf, start_of
+from durable.client.requests import JournalOf, random_key, start_of
 from durable.errors import DurableError, WorkflowError
 from durable.journal.entries import Address, Completion, EntryType, Row, Start, Status, WorkflowMetadata
 from durable.journal.journal import entries
@@ -67,7 +67,7 @@ class BulkRetry:
         self._matches = matches
         self._from_start = from_start
         self._detached = detached
-        self._request_id = request_id
+        self._request_id = request_id or random_key(client._entropy)
         self._addresses: dict[str, Address] = {}
         """For each child that may be detached, the entry that has started it. The parent's id alone may have been used again."""
         self._parents: dict[str, _Parent] = {}

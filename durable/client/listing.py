@@ -89,12 +89,13 @@ class Totals(Displayed, msgspec.Struct, frozen=True):
 
 
 class Retried(DisplayedList, list[str]):
-    """The result of ``runtime.retry``: the ids of the executions that run again."""
+    """The result of ``runtime.retry``: the ids of the executions that run again, except children that their parents retry."""
 
     def __init__(self) -> None:
         super().__init__()
         self.refused: dict[str, DurableError] = {}
-        """The error for each id that matched and could not be retried."""
+        """The error for each id that matched and could not be retried. After an `OutcomeUnknown`, the retry may still take
+        effect."""
         self.missing: dict[int, DurableError] = {}
         """An error for each partition of a cluster that did not answer in time, by partition number. Its executions may not have
         been retried."""

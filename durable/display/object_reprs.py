@@ -14,6 +14,7 @@ from durable.display.figure import Figure, chip, code, esc, html_table, tag, tex
 from durable.display.formatting import duration, failure, plain, shorten, value, versions_of, when
 from durable.display.retry_chart import retry_delays
 from durable.display.tables import ROWS_MAX, brief, journal_table, rest, with_notes
+from durable.errors import OutcomeUnknown
 from durable.journal.entries import Status, WorkflowMetadata
 from durable.journal.failures import one_line
 
@@ -111,7 +112,10 @@ def _execution_record(item: WorkflowMetadata) -> dict[str, Any]:
 
 
 def _outcomes(done: Retried | Cancelled, verb: str) -> Figure:
-    outcomes = dict.fromkeys(done, verb) | {each: f"refused: {error}" for each, error in done.refused.items()}
+    outcomes = dict.fromkeys(done, verb)
+    for workflow_id, error in done.refused.items():
+        verdict = "outcome unknown" if isinstance(error, OutcomeUnknown) else "refused"
+        outcomes[workflow_id] = f"{verdict}: {error}"
     records = [{"workflow_id": each, "outcome": outcome} for each, outcome in outcomes.items()]
     return _records(records, f"nothing was {verb}", _missing(done))
 
