@@ -47,11 +47,12 @@ class _Parent(NamedTuple):
 
 
 async def find_retryable(client: Client, status: Status | str, **filters: Any) -> Matches:
-    """Return the executions that match. Raises `ValueError` if the filters may be a slip."""
+    """Return the executions that match. Raises `ValueError` if the filters may be a slip, and `ClusterError` if no worker runs."""
     if not {Status.FAILED, Status.CANCELLED}.intersection(checked_statuses(status) or ()):
         raise ValueError(f"status is {status!r:.80}; only FAILED and CANCELLED executions can be retried")
     if "" in (filters.get("workflow"), filters.get("text")):
         raise ValueError("a filter is empty. Nothing was retried. To retry every execution, leave the filter out.")
+    client._check_may_repair()
     matches = Matches()
     await matches.search(client, status, **filters)
     return matches

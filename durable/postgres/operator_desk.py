@@ -1,7 +1,7 @@
-"""`OperatorDesk`: what the requests of a command or of the web UI do if no worker runs.
+"""`OperatorDesk`: what the requests of a command, of the web UI or of a bulk action do if no worker runs.
 
-A program's request waits in the table for a worker, and raises `OutcomeUnknown` if none comes. An operator who got that error would
-do the work in another way, and the next worker would then do it again. So her requests get a clear answer:
+A program's request about one execution waits in the table for a worker, and raises `OutcomeUnknown` if none comes. An operator who
+got that error would do the work in another way, and the next worker would then do it again. So her requests get a clear answer:
 
 =========================================== ========================== =================================================
 request                                     no worker runs             the last worker dies before it has answered
@@ -20,7 +20,7 @@ from typing import Any
 
 from durable.client.base import Client
 from durable.client.requests import Cancel, Change, Pause, Purge, Request, Resume, SendMessage, Submit, Terminate
-from durable.errors import ClusterError, MailRefused, OutcomeUnknown, WorkflowError
+from durable.errors import MailRefused, OutcomeUnknown, WorkflowError
 from durable.journal.entries import Status
 from durable.ports import Entropy
 from durable.postgres.sql_desk import PostgresDesk
@@ -59,7 +59,7 @@ class OperatorDesk:
             if isinstance(request, _Steering):
                 return await self._record(request)
             if self._now_s() >= self._deadline_s:
-                raise ClusterError("no worker runs the workflows of this database. Nothing was done. Start one, and try again.")
+                self.client._check_may_repair()
             await asyncio.sleep(LOOK_S)
         answer = asyncio.ensure_future(self._desk.ask(request))
         try:

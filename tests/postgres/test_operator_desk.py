@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import math
 
 import pytest
 from support.deployments import until
@@ -14,6 +15,7 @@ from support.ui_tabs import LEDGER, Tab, bill, fail, loan
 import durable
 from durable import Status
 from durable.cli import main, store_access
+from durable.postgres.operator_desk import OperatorDesk
 
 
 @pytest.fixture
@@ -42,6 +44,47 @@ def schema(monkeypatch: pytest.MonkeyPatch) -> Schema:
 def test_refused_command_leaves_nothing_for_the_next_worker(schema: Schema, command: str) -> None:
     assert main([*command.split(), "--store", schema.url]) == 1
     assert schema.one("select count(*) from durable.requests") == 0
+
+
+@pytest.mark.parametrize("command", ["retry --status failed", "purge --older-than 0"])
+def test_bulk_command_is_refused_in_one_line_without_waiting(schema: Schema, command: str, monkeypatch, capsys) -> None:
+    monkeypatch.setattr(store_access, "BUSY_S", math.inf)
+    monkeypatch.setattr(OperatorDesk, "ask", lambda _, request: pytest.fail(f"the store was asked: {request}"))
+    assert main([*command.split(), "--store", schema.url]) == 1
+    [line] = capsys.readouterr().err.splitlines()
+    assert "no worker runs" in line
+
+
+@pytest.mark.parametrize("repair", [lambda client: client.retry(), lambda client: client.purge(0)], ids=["retry", "purge"])
+def test_bulk_repair_of_a_program_is_refused_and_leaves_nothing(schema: Schema, repair) -> None:
+    with durable.connect(schema.url) as client, pytest.raises(durable.ClusterError, match="no worker runs"):
+        repair(client)
+    assert schema.one("select count(*) from durable.requests") == 0
+
+
+def test_bulk_cancel_of_a_program_is_recorded_and_carried_out(schema: Schema) -> None:
+    with durable.connect(schema.url) as client:
+        cancelled = client.cancel(workflow=loan.name)
+    assert cancelled == ["loan"]
+    assert cancelled.refused == {}
+    with durable.open(schema.url) as worker:
+        until(lambda: worker.handle("loan").status() is Status.CANCELLED)
+
+
+@asynchronous
+async def test_bulk_retry_stores_no_more_requests_once_the_worker_is_gone(schema: Schema, monkeypatch) -> None:
+    async with durable.open(schema.url) as worker:
+        await fail(worker, "other")
+    monkeypatch.setattr("durable.client.bulk.AT_ONCE", 1)
+    schema.register()
+    async with durable.connect(schema.url) as client:
+        retrying = asyncio.ensure_future(client.retry())
+        await asyncio.to_thread(until, lambda: schema.one("select count(*) from durable.requests"))
+        schema.sql("update durable.workers set lease = '0 seconds'")
+        retried = await retrying
+    assert type(retried.refused["order"]) is durable.OutcomeUnknown
+    assert type(retried.refused["other"]) is durable.ClusterError
+    assert schema.sql("select distinct workflow_id from durable.requests") == [("order",)]
 
 
 @pytest.mark.parametrize(
