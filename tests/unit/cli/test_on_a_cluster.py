@@ -8,13 +8,17 @@ import os
 from pathlib import Path
 
 import pytest
-from support.memory_nodes import reached
+from support.deployments import running
+from support.memory_nodes import asynchronous, reached
 from support.ports import refusing_address
 from support.socket_nodes import SocketCluster, in_socket_cluster
 
-from durable import Context, Unreachable, connect, workflow
+from durable import Context, InMemoryStore, Unreachable, connect, workflow
 from durable.cli import main
+from durable.cluster.config import ClusterConfig
+from durable.cluster.node import ClusterNode
 from durable.journal.entries import Status
+from durable.storage.queries import NodeStorage
 
 THREE = ("node-1", "node-2", "node-3")
 
@@ -93,6 +97,32 @@ def test_connect_takes_the_addresses_of_a_cluster() -> None:
             await connect(seeds, secret_key="a-key-that-this-cluster-does-not-have")
 
     body()
+
+
+@asynchronous
+async def test_connect_takes_the_key_from_the_environment_unless_it_is_given(monkeypatch: pytest.MonkeyPatch) -> None:
+    key = "the-key-of-this-cluster-of-tests"
+    config = ClusterConfig.lan("node-1", bind_address="127.0.0.1:0", secret_key=key)
+    node = ClusterNode(config, NodeStorage.make(InMemoryStore.open()))
+    try:
+        await node.bootstrap()
+        seed = str(await node.start())
+        monkeypatch.setenv("CLUSTER_SECRET_KEY", f"{key}, the-next-key-of-this-cluster-of-tests")
+        async with connect(seed) as cluster:
+            assert await cluster.list() == []
+        monkeypatch.setenv("CLUSTER_SECRET_KEY", "short")
+        with pytest.raises(ValueError, match="CLUSTER_SECRET_KEY: a secret of 5 characters"):
+            await connect(seed)
+        async with connect(seed, secret_key=key) as cluster:
+            assert await cluster.list() == []
+    finally:
+        await node.close()
+
+
+def test_connect_with_an_empty_list_of_keys_ignores_the_environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setenv("CLUSTER_SECRET_KEY", "the-key-of-another-cluster-of-tests")
+    with running("cluster", tmp_path) as seed, connect(seed, secret_key=[]) as cluster:
+        assert cluster.list() == []
 
 
 def test_submit_with_wait_prints_the_generated_id_before_waiting(capsys: pytest.CaptureFixture[str]) -> None:
