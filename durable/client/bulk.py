@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from itertools import groupby, islice
+from itertools import groupby
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from msgspec.structs import replace
@@ -90,13 +90,12 @@ async def in_waves(
     """Act on each id, and return the refusals. Ids of equal rank form a wave, which is recorded before a higher one begins."""
     refusals = dict[str, DurableError]()
     for _, wave in groupby(sorted(ids, key=rank), rank):
-        while batch_ids := list(islice(wave, AT_ONCE)):
-            refusals |= await _act_until_answered(act, batch_ids)
+        refusals |= await _act_until_answered(act, list(wave))
     return refusals
 
 
 async def _act_until_answered(act: Callable[[str], Awaitable[None]], ids: list[str]) -> dict[str, DurableError]:
-    """Act on all ids at once, and return the errors. ``act`` must be safe to repeat.
+    """Act on each id, and return the errors. ``act`` must be safe to repeat.
 
     A worker that is busy or being replaced carries out a request after its caller has stopped waiting. So the requests whose
     outcome is unknown are repeated, until a round of repeats brings no answer.
@@ -114,7 +113,7 @@ async def _act_until_answered(act: Callable[[str], Awaitable[None]], ids: list[s
                 errors[workflow_id] = error
 
     async def ask_round(asked_ids: list[str]) -> list[str]:
-        await asyncio.gather(*map(attempt, asked_ids))
+        await in_batches(attempt, asked_ids)
         return [each for each in asked_ids if isinstance(errors.get(each), OutcomeUnknown)]
 
     unknown_ids = await ask_round(ids)

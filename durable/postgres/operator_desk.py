@@ -71,7 +71,9 @@ class OperatorDesk:
             answer.cancel()
         if isinstance(request, _Steering):
             return await self._record(request)  # it is safe to repeat
-        raise OutcomeUnknown("the worker has stopped without an answer. The request stays recorded for the next worker.")
+        raise OutcomeUnknown(
+            "the worker has stopped without an answer. The request stays recorded for the next worker.", request.repeat_id
+        )
 
     async def _record(self, request: _Steering) -> None:
         """Refuse now what the next worker would refuse."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import math
+from functools import partial
 
 import pytest
 from support.deployments import until
@@ -15,6 +16,7 @@ from support.ui_tabs import LEDGER, Tab, bill, fail, loan
 import durable
 from durable import Status
 from durable.cli import main, store_access
+from durable.client.bulk import in_batches
 from durable.postgres.operator_desk import OperatorDesk
 
 
@@ -75,7 +77,7 @@ def test_bulk_cancel_of_a_program_is_recorded_and_carried_out(schema: Schema) ->
 async def test_bulk_retry_stores_no_more_requests_once_the_worker_is_gone(schema: Schema, monkeypatch) -> None:
     async with durable.open(schema.url) as worker:
         await fail(worker, "other")
-    monkeypatch.setattr("durable.client.bulk.AT_ONCE", 1)
+    monkeypatch.setattr("durable.client.bulk.in_batches", partial(in_batches, size=1))
     schema.register()
     async with durable.connect(schema.url) as client:
         retrying = asyncio.ensure_future(client.retry())

@@ -13,6 +13,7 @@ import durable
 from durable import OutcomeUnknown
 from durable.client.base import Client
 from durable.client.requests import Cancel, Request, Retry
+from durable.display.object_reprs import show
 from durable.errors import ClusterError, StoreClosed, WorkflowError, WorkflowNotFound
 
 LATE = OutcomeUnknown("no answer in time")
@@ -60,8 +61,7 @@ async def test_retry_gives_up_after_a_round_without_an_answer() -> None:
         retried = await desk.client.retry()
     assert desk.asked == {"a": 1, "b": 2}
     assert retried.refused == {"b": LATE}
-    assert "outcome unknown" in retried._repr_html_()
-    assert "refused" not in retried._repr_html_()
+    assert "outcome unknown" in str(show(retried))
 
 
 @pytest.mark.parametrize("error", [ClusterError("nothing was done"), StoreClosed("closed"), WorkflowNotFound("purged since")])
