@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from bisect import bisect_right
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 import msgspec
@@ -139,10 +140,13 @@ def first_page(found: Iterable[WorkflowMetadata], limit: int) -> Executions:
     return page
 
 
-def merge(listings: Iterable[Iterable[WorkflowMetadata]], limit: int) -> list[WorkflowMetadata]:
+def merge(listings: Sequence[Sequence[WorkflowMetadata]], limit: int) -> list[WorkflowMetadata]:
     """Merge the listings of several owners by partition and id, as a single node would list them.
 
-    An execution whose partition has just moved may be in two of them. The higher epoch wins.
+    An owner that has reached ``limit`` may have more, so the result ends where the first such listing ends. It may be longer than
+    ``limit``: a cut there would make each owner send most of its executions again for the next page.
+
+    An execution whose partition has just moved may be in two listings. The higher epoch wins.
     """
     found: dict[str, WorkflowMetadata] = {}
     for listing in listings:
@@ -150,7 +154,13 @@ def merge(listings: Iterable[Iterable[WorkflowMetadata]], limit: int) -> list[Wo
             known = found.get(one.workflow_id)
             if known is None or known.epoch < one.epoch:
                 found[one.workflow_id] = one
-    return sorted(found.values(), key=lambda one: (keys.partition_of(one.workflow_id), one.workflow_id.encode()))[:limit]
+    merged = sorted(found.values(), key=_position_of)
+    ends = [_position_of(listing[-1]) for listing in listings if len(listing) >= limit > 0]
+    return merged[: bisect_right(merged, min(ends), key=_position_of)] if ends else merged
+
+
+def _position_of(metadata: WorkflowMetadata) -> tuple[int, bytes]:
+    return keys.partition_of(metadata.workflow_id), metadata.workflow_id.encode()
 
 
 def ranges(numbers: Iterable[int]) -> str:
