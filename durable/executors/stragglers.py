@@ -9,7 +9,7 @@ a child on another node, that child reports its end only when its stragglers hav
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Set
 
 from durable.journal import keys
 from durable.workflows.machine import Pending
@@ -28,12 +28,12 @@ class Stragglers:
     """The stragglers of one node."""
 
     def __init__(self, on_end: Callable[[str], None]) -> None:
-        self._bodies_by_id: dict[str, dict[object, Pending]] = {}
-        """By workflow id. Each body has the operation that it belongs to: its call, or the child from which it is inherited."""
+        self._bodies_by_id: dict[str, dict[int, dict[object, Pending]]] = {}
+        """By workflow id and sequence number. Each body has its operation: its call, or the child from which it is inherited."""
         self._on_end = on_end
         """Called whenever a straggler of an id has ended."""
-        self._ancestor_ids_by_body: dict[object, set[str]] = {}
-        """The ids that have inherited each body."""
+        self._holders_by_body: dict[object, dict[tuple[str, int], None]] = {}
+        """The workflow ids and sequence numbers under which each body is listed: its own, and then those of its heirs."""
         self._callback_by_id: dict[str, Callable[[], None]] = {}
         """What to call when the last straggler of an id has ended."""
 
@@ -43,27 +43,29 @@ class Stragglers:
     def has_any_in(self, partition: int) -> bool:
         return any(keys.partition_of(workflow_id) == partition for workflow_id in self._bodies_by_id)
 
-    def operations_of(self, workflow_id: str) -> Iterable[Pending]:
-        return self._bodies_by_id.get(workflow_id, {}).values()
+    def operations_of(self, workflow_id: str, among: Set[int] | None = None) -> list[Pending]:
+        """Return the operation of each straggler of an id, or only of those with a sequence number in ``among``."""
+        bodies_by_number = self._bodies_by_id.get(workflow_id, {})
+        numbers = bodies_by_number.keys() if among is None else bodies_by_number.keys() & among
+        return [operation for number in sorted(numbers) for operation in bodies_by_number[number].values()]
 
     def add(self, workflow_id: str, body: object, operation: Pending) -> None:
-        self._bodies_by_id.setdefault(workflow_id, {})[body] = operation
+        self._bodies_by_id.setdefault(workflow_id, {}).setdefault(operation.sequence_number, {})[body] = operation
+        self._holders_by_body.setdefault(body, {})[workflow_id, operation.sequence_number] = None
 
     def inherit(self, parent_id: str, child_id: str, child: Pending) -> None:
-        for body in self._bodies_by_id.get(child_id, ()):
-            self.add(parent_id, body, child)
-            self._ancestor_ids_by_body.setdefault(body, set()).add(parent_id)
+        for bodies in list(self._bodies_by_id.get(child_id, {}).values()):  # a child that was refused may have its parent's id
+            for body in bodies:
+                self.add(parent_id, body, child)
 
-    def discard(self, workflow_id: str, body: object) -> None:
-        heir_ids = sorted(self._ancestor_ids_by_body.pop(body, ()))
-        for holder_id in (workflow_id, *heir_ids):
-            self._remove(holder_id, body)
-
-    def _remove(self, workflow_id: str, body: object) -> None:
-        if (bodies := self._bodies_by_id.get(workflow_id)) is not None:
-            bodies.pop(body, None)
+    def discard(self, body: object) -> None:
+        for workflow_id, number in self._holders_by_body.pop(body, ()):
+            bodies_by_number = self._bodies_by_id[workflow_id]
+            del bodies_by_number[number][body]
+            if not bodies_by_number[number]:
+                del bodies_by_number[number]
             self._on_end(workflow_id)
-            if not bodies:
+            if not bodies_by_number:
                 del self._bodies_by_id[workflow_id]
                 if (callback := self._callback_by_id.pop(workflow_id, None)) is not None:
                     callback()
