@@ -546,3 +546,31 @@ async def test_replay_inside_an_except_block_finds_the_failed_compensation():
         raise LookupError("a retry was refused")
     except LookupError:
         assert RunHistory(handle.workflow_id, rows, Status.COMPLETED, None, 1000).failed_compensations
+
+
+# --- an abandoned step whose compensation keeps failing
+
+
+@durable.function("mend-undo-patiently")
+async def undo_patiently(part: str) -> None:
+    await work(f"undo {part}")
+
+
+@durable.workflow("mend-gives-up")
+async def gives_up_a_step(ctx: Context) -> None:
+    async with ctx.saga() as saga:
+        await saga.call(do, "stock", undo=undo)
+        await ctx.first(card=saga.call(do, "card", undo=undo_patiently), late=ctx.sleep(1))
+        await ctx.sleep(60)
+        await ctx.call(do, "ship")
+
+
+@in_virtual_time
+async def test_rollback_gives_a_deadline_to_the_compensation_of_an_abandoned_step(monkeypatch):
+    monkeypatch.setattr("durable.workflows.saga.RETRY_IN_ROLLBACK", RetryPolicy(deadline=600))  # a day takes long to simulate
+    SECONDS["card"] = 2
+    BROKEN.update(["undo card", "ship"])
+    async with durable.open("memory:") as runtime:
+        handle = await runtime.submit(gives_up_a_step)
+        assert await ending(handle) == "SagaRollbackFailed"
+    assert EVENTS == ["stock", "card", "undo stock"]
