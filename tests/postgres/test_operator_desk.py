@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import math
+import time
 from functools import partial
 
 import pytest
@@ -62,6 +63,13 @@ def test_bulk_repair_of_a_program_is_refused_and_leaves_nothing(schema: Schema, 
     with durable.connect(schema.url) as client, pytest.raises(durable.ClusterError, match="no worker runs"):
         repair(client)
     assert schema.one("select count(*) from durable.requests") == 0
+
+
+@asynchronous
+async def test_worker_whose_event_loop_was_blocked_refuses_no_repair_of_its_own(schema: Schema) -> None:
+    async with durable.open(f"{schema.url}&lease=2") as worker:
+        time.sleep(2.1)
+        assert await worker.retry() == ["order"]
 
 
 def test_bulk_cancel_of_a_program_is_recorded_and_carried_out(schema: Schema) -> None:
