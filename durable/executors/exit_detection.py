@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import re
 from collections.abc import Callable, Coroutine
 from concurrent.futures import BrokenExecutor
 from contextlib import suppress
@@ -80,9 +81,13 @@ def suggests_program_exit(error: BaseException | None) -> bool:
     return _holds_for_any_cause(error, _is_sign_of_exit)
 
 
+_CLOSED = re.compile(r"(?:(?<![a-zA-Z])(?:closed|CLOSED)|Closed)(?![a-z])")
+"""The whole word, also in ``is_closed`` and ``ConnectionClosedError``. A parser's "enclosed" or "unclosed" is no sign of an end."""
+
+
 def mentions_closed_resource(error: BaseException) -> bool:
     """Whether the exception says that something was closed. Programs often close their clients and pools before their node."""
-    return _holds_for_any_cause(error, lambda cause: "closed" in f"{type(cause).__name__} {cause}".lower())
+    return _holds_for_any_cause(error, lambda cause: _CLOSED.search(f"{type(cause).__name__} {cause}") is not None)
 
 
 def _holds_for_any_cause(error: BaseException | None, predicate: Callable[[BaseException], bool]) -> bool:

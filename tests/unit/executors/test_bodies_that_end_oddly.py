@@ -13,7 +13,7 @@ from durable import EncodingError, InMemoryStore, NodeConfig, RetryPolicy, Statu
 from durable.engine.calls.routing.server import CallServer
 from durable.executors import django, processes
 from durable.executors.emit_channel import WINDOW_BYTES
-from durable.executors.exit_detection import DOUBTFUL_END_DELAY_S
+from durable.executors.exit_detection import DOUBTFUL_END_DELAY_S, mentions_closed_resource
 from durable.journal import keys
 from durable.os_compat import STOPPED_CODES
 
@@ -256,3 +256,11 @@ def test_only_the_broken_connections_of_async_functions_are_closed(monkeypatch):
     monkeypatch.setattr(django, "_django_connections", lambda: Mock(all=lambda initialized_only: connections))
     django.recycle_connections(only_failed=True)
     assert [each.close_if_unusable_or_obsolete.called for each in connections] == [False, True]
+
+
+@pytest.mark.parametrize(("text", "is_closed"), [
+    ("the client has been closed", True), ("ConnectionClosedError", True), ("is_closed", True), ("state: CLOSED", True),
+    ("Expecting property name enclosed in double quotes", False), ("Unclosed array", False), ("ENCLOSED", False),
+])  # fmt: skip
+def test_only_the_whole_word_closed_suggests_a_shutdown(text, is_closed):
+    assert mentions_closed_resource(ValueError(text)) is is_closed
