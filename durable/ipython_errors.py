@@ -28,6 +28,7 @@ SKIPPED_CELL = (
     "In a notebook, this happens when you skip a cell after a restart. Run the cell that defines the missing name, and then run "
     "the cell that defines the workflow again."
 )
+MISSING_HINT = "In a notebook, write the hint and run its cell again. The execution then goes on, and repeats nothing."
 OTHER_INPUT = "To replace a finished result, submit only that id with the new input and again=True."
 DO_NOT_AWAIT = (
     "This runtime blocks, because durable.open(...) was called without `await`. The call has already been carried out, so leave "
@@ -149,6 +150,8 @@ def _hint(error: BaseException, frame: FrameType) -> str:
 
 
 def _divergence_hint(message: str) -> str:
+    if "is a member of an enum" in message:
+        return MISSING_HINT
     return SKIPPED_CELL if "the workflow raised NameError" in message else DIVERGED
 
 

@@ -20,7 +20,7 @@ from durable.engine.engine import Engine
 from durable.engine.executions import search_index
 from durable.errors import JournalCorrupted, WorkflowNotFound
 from durable.journal import keys
-from durable.journal.codec import CorruptRow, unpack_row
+from durable.journal.codec import CorruptRow, to_json, unpack_row
 from durable.journal.entries import Command, EntryType, Status, StatusRow, WorkflowMetadata
 from durable.storage.queries import NodeStorage, paged_keys
 from durable.storage.search_rows import SearchRows
@@ -197,4 +197,4 @@ def export(storage: NodeStorage, workflow_id: str) -> str:
         summary = msgspec.structs.replace(summary, output_json=status_row.output_json.decode())
     header = {"durable_export": 1, "workflow_id": workflow_id, "metadata": summary}
     rows = storage.rows(workflow_id, status_row.incarnation, status_row.run)
-    return "".join(msgspec.json.encode(line).decode() + "\n" for line in [header, *rows])
+    return "".join(to_json(line).decode() + "\n" for line in [header, *rows])

@@ -30,9 +30,10 @@ from typing import Any, BinaryIO
 import msgspec
 
 from durable.errors import EncodingError, FunctionFailed, NotAllowedHere, OutcomeUnknown, ValueTooLarge
-from durable.journal.codec import ANY, encode_value
+from durable.journal.codec import ANY, encode_value, to_msgpack
+from durable.journal.entries import KEEPS_BUILT_INS
 from durable.journal.retry import NO_RETRY, RetryPolicy
-from durable.journal.values import lost_classes, registered_types, subclasses
+from durable.journal.values import registered_types, subclasses
 from durable.os_compat import (
     Process,
     die_with_parent,
@@ -43,6 +44,7 @@ from durable.os_compat import (
     read_pipe,
     start_python,
 )
+from durable.workflows import decimal_settings
 from durable.workflows.call_context import CURRENT_CALL, Call
 from durable.workflows.call_messages import CallOrder, CallReply, Progress
 from durable.workflows.definition import function as register
@@ -67,15 +69,9 @@ class _Order(msgspec.Struct):
     path: list[str]
     """The parent's ``sys.path``."""
     value_bytes_max: int
+    decimal_settings: dict[str, Any]
     classes: list[bytes] = []
     """The pickled subclasses that the arguments hold, if a notebook or script defines them."""
-
-
-class _LostClass(msgspec.Struct, array_like=True, tag=True):
-    """A frame with a warning of `lost_classes`. Only the parent can know whether the log has it already."""
-
-    value_name: str
-    warning: str
 
 
 async def run_in_process(
@@ -94,7 +90,9 @@ async def run_in_process(
     pickled_function = _pickle_function(function)
     import_path = [folder or str(Path.cwd()) for folder in sys.path]  # an empty entry means the current folder
     pickled_classes = _pickle_subclasses(function, call_order.arguments_json)
-    order = _Order(call_order, pickled_function, source_file, import_path, value_bytes_max, pickled_classes)
+    order = _Order(
+        call_order, pickled_function, source_file, import_path, value_bytes_max, function.decimal_settings, pickled_classes
+    )
     read_fd, write_fd = os.pipe()
     try:
         process = await start_python(
@@ -111,7 +109,7 @@ async def run_in_process(
     reply = None
     try:
         with group_dies_with_us(process):
-            reply = await _exchange_frames(process, msgspec.msgpack.encode(order), read_fd, on_progress)
+            reply = await _exchange_frames(process, to_msgpack(order), read_fd, on_progress)
         if reply is not None:
             on_reply()
         with contextlib.suppress(TimeoutError):
@@ -151,12 +149,9 @@ async def _exchange_frames(
         process.stdin.close()
         while True:
             frame_bytes = int.from_bytes(await pipe_reader.readexactly(LENGTH_BYTES))
-            frame: Progress | CallReply | _LostClass = _decode_frame(await pipe_reader.readexactly(frame_bytes))
+            frame: Progress | CallReply = _decode_frame(await pipe_reader.readexactly(frame_bytes))
             if isinstance(frame, CallReply):
                 return frame
-            if isinstance(frame, _LostClass):
-                lost_classes.log_once(frame.value_name, frame.warning)
-                continue
             async with progress_lock:
                 await on_progress(frame)
     except asyncio.IncompleteReadError:  # it has ended
@@ -166,7 +161,7 @@ async def _exchange_frames(
         close_pipe()
 
 
-_decode_frame = msgspec.msgpack.Decoder(Progress | CallReply | _LostClass).decode
+_decode_frame = msgspec.msgpack.Decoder(Progress | CallReply).decode
 
 
 async def _close_pipe_after_exit(process: Process, progress_lock: asyncio.Lock, close_pipe: Callable[[], None]) -> None:
@@ -273,19 +268,20 @@ def main(parent_pid: int) -> None:
     sys.path[:] = order.path
     with os.fdopen(write_fd, "wb") as pipe:
         send_frame = partial(_write_frame, pipe)
-        lost_classes.report = lambda value_name, warning: send_frame(_LostClass(value_name, warning))
         retry_policy = NO_RETRY
         try:
             _carried_classes = _load_classes(order)  # a base refers to its subclasses only weakly
             function = _load_function(order)
             retry_policy = function.retry
+            if order.decimal_settings and order.call.encoding >= KEEPS_BUILT_INS:
+                decimal_settings.apply(order.decimal_settings)
             reply = CallReply(_run_function(function, order.call, order.value_bytes_max, send_frame))
         except BaseException as error:
             reply = CallReply.from_error(error, retry_policy, order.value_bytes_max)
         send_frame(reply)
 
 
-def _write_frame(pipe: BinaryIO, frame: Progress | CallReply | _LostClass) -> None:
+def _write_frame(pipe: BinaryIO, frame: Progress | CallReply) -> None:
     packed_frame = msgspec.msgpack.encode(frame)
     pipe.write(len(packed_frame).to_bytes(LENGTH_BYTES) + packed_frame)  # one write, because several threads may report progress
     pipe.flush()

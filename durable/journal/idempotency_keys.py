@@ -1,6 +1,6 @@
 """Makes an idempotency key fit an HTTP header and 255 characters, which is Stripe's limit, whatever the workflow id is.
 
->>> [stand_in_for(workflow_id, encoding_for(workflow_id)) for workflow_id in ("order-7", "order-müller")]
+>>> [stand_in_for(workflow_id, HASHED_KEYS) for workflow_id in ("order-7", "order-müller")]
 ['order-7', '52edf3c7fd48918b3e395336c61d0b88']
 """
 
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from hashlib import sha256
 
-from durable.journal.entries import ENCODING, HASHED_KEYS
+from durable.journal.entries import BUILT_INS_AS_TEXT, HASHED_KEYS
 
 _ID_LENGTH_MAX = 220
 """It leaves 35 of the 255 characters to the rest of a key."""
@@ -21,9 +21,9 @@ def stand_in_for(workflow_id: str, encoding: int) -> str:
     return sha256(workflow_id.encode()).hexdigest()[:32]
 
 
-def encoding_for(workflow_id: str, encoding: int = ENCODING) -> int:
+def encoding_for(workflow_id: str, encoding: int) -> int:
     """Return the encoding of a run that gets new keys, and whose values have ``encoding``."""
-    return HASHED_KEYS if encoding == ENCODING and not _fits_header(workflow_id) else encoding
+    return HASHED_KEYS if encoding == BUILT_INS_AS_TEXT and not _fits_header(workflow_id) else encoding
 
 
 def _fits_header(workflow_id: str) -> bool:

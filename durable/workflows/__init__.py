@@ -5,5 +5,6 @@ In reading order: `definition` (``@workflow``, ``@function``), what they make (`
 process), `context` (what an author calls) with `call_options`, `operation` and `child` (what a call returns), `event_loop` (asyncio
 without I/O), `machine` (completions in, commands out), `replayer` (a machine from a journal), `refusals` (operations that raise at
 once). Then the features on top: `saga` with `saga_step`, `compensation`, `saga_scopes`, `rollbacks` and `old_sagas`; `questions`,
-`changing_values`, `lint` with `missing_awaits` and `state_changes`, `limit`, `schedules`, `cron`, `observer`, `replay_logging`.
+`changing_values`, `lint` with `missing_awaits` and `state_changes`, `limit`, `schedules`, `cron`, `observer`, `replay_logging`,
+`decimal_settings`.
 """

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from durable.errors import EncodingError, QuestionRefused, WorkflowError
 from durable.journal.codec import ValueType
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from durable.workflows.machine import WorkflowMachine
 
 T = TypeVar("T")
+M = TypeVar("M", "Asked", "Reply")
 
 
 class Asked(msgspec.Struct, frozen=True, rename={"key": "$question"}):
@@ -43,7 +45,7 @@ class Reply(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @classmethod
     def of(cls, input_json: bytes) -> Reply:
-        return msgspec.json.decode(input_json, type=cls)
+        return _with_marks(msgspec.json.decode(input_json, type=cls), input_json)
 
     def error(self) -> WorkflowError:
         """Return the error that the asker gets for a ``refusal``."""
@@ -66,6 +68,9 @@ class AnyMessage(ValueType[Asked]):
     def decode(self, data: bytes, what: str = "", is_recorded: bool = False) -> Asked:
         return _decode_question(data)
 
+    def path_of_undeclared_enum(self, data: bytes) -> None:
+        """The workflow reads the question's value later."""
+
     def settle_classes(self, data: bytes, keep_subclasses: bool) -> bytes:
         value_json = bytes(_decode_question(data).value)
         return data.replace(value_json, self.question_type.settle_classes(value_json, keep_subclasses))
@@ -73,9 +78,15 @@ class AnyMessage(ValueType[Asked]):
 
 def _decode_question(message_json: bytes) -> Asked:
     try:
-        return msgspec.json.decode(message_json, type=Asked)
+        return _with_marks(msgspec.json.decode(message_json, type=Asked), message_json)
     except msgspec.DecodeError:
         return Asked("", msgspec.Raw(message_json))
+
+
+def _with_marks(message: M, message_json: bytes) -> M:
+    """Give a value back the blanks around it, which msgspec leaves out. They may be its mark: see `built_ins`."""
+    last_json = message_json.partition(b',"value":')[2].removesuffix(b"}")
+    return replace(message, value=msgspec.Raw(last_json)) if last_json.strip() == bytes(message.value) else message
 
 
 def key_of(value_json: bytes) -> str:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from durable.errors import EncodingError, WorkflowError
 from durable.journal.codec import MISSING, VALUE_BYTES_MAX, ValueType, check_type, value_type
 from durable.journal.entries import ENCODING
+from durable.workflows import decimal_settings
 from durable.workflows.signatures import (
     Recipe,
     Signature,
@@ -46,6 +47,7 @@ class Workflow(Generic[I, O]):
         self.limits: tuple[Limit, ...] = ()
         """Its limits, in the order in which an execution passes them."""
         self.body = run
+        self.decimal_settings = decimal_settings.changed_here()
         self.__doc__ = run.__doc__
         self.__name__ = getattr(run, "__name__", name)
         self.__qualname__ = getattr(run, "__qualname__", name)

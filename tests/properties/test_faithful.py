@@ -313,7 +313,6 @@ def seen(times: int) -> Cached:
         (dict[int | str, int], {1: 2}, "would come back as text"),
         (dict[Any, int], {1: 2, "1": 3}, "the same text"),
         (list[dict[Any, int]], [{"a": 1}] * 40 + [{1: 2, "1": 3}], "the same text"),
-        (collections.Counter, collections.Counter([1]), r"Counter\[int\]"),
         (collections.defaultdict[str, int], collections.defaultdict(list), "default_factory"),
         (collections.deque[int], collections.deque([1], maxlen=2), "maxlen"),
     ],
@@ -332,13 +331,13 @@ def test_round_trip_check_decodes_a_nested_value_only_once() -> None:
     assert Link.checked == 12
 
 
-def test_value_without_a_declared_type_decodes_as_plain_json() -> None:
+def test_value_without_a_declared_type_keeps_only_its_built_ins() -> None:
     value = {"at": SATURDAY, "pair": (1, {2}), "counts": {1: 2}, "answer": Approved(1)}
-    as_json = {"at": "2026-03-28T09:00:00+01:00", "pair": [1, [2]], "counts": {"1": 2}, "answer": {"code": 1}}
+    as_json = {"at": SATURDAY, "pair": (1, [2]), "counts": {1: 2}, "answer": {"code": 1}}
     assert ANY.decode(encode_value(value)) == value_type(dict[str, Any]).decode(encode_value(value)) == as_json
     assert ANY.decode(encode_value(range(3))) == value_type(Sequence[int]).decode(encode_value(range(3))) == [0, 1, 2]
     text = "2026-03-28T09:00:00+01:00[Europe/Zurich]\\u005b"
-    assert ANY.decode(encode_value([text, SATURDAY])) == [text, "2026-03-28T09:00:00+01:00"]
+    assert ANY.decode(encode_value([text, SATURDAY])) == [text, SATURDAY]
 
 
 def test_subclasses_of_what_json_knows_come_back_as_the_declared_class() -> None:

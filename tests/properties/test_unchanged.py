@@ -307,7 +307,7 @@ def test_nested_value_comes_back_unchanged_or_is_refused(leaf, wrappers):
         (list[Change], Changes([PATCH]), [PATCH]),
         (int, Count(), 3),
         (Any, [GiftOrder(1), Corner(2)], [{"cents": 1, "greeting": ""}, [2]]),
-        (Any, Meeting(at=AT), {"at": "2026-03-28T09:00:00+01:00"}),
+        (Any, Meeting(at=AT), {"at": AT}),
         (Stamped, GiftOrder(1), Stamped()),
     ],
     ids=ids,

@@ -57,8 +57,8 @@ async def finish(workflow_id):
     return [sorted(first.model_fields_set), sorted(second.model_fields_set)]
 
 
-async def result(workflow_id):
-    return repr(await client.handle(workflow_id).result(timeout=120))
+async def status(workflow_id):
+    return (await client.handle(workflow_id).status()).name
 
 
 async def owner(workflow_id):
@@ -73,27 +73,6 @@ async def workers():
 async def host():
     """Return the pid of a folder's host, and the release that it has announced."""
     return client.host and [client.host.pid, getattr(client.host, "release", None)]
-
-
-async def prepaid(ctx):
-    await ctx.receive("paid")
-    try:
-        await ctx.receive("in stock")
-    except asyncio.CancelledError:
-        return "refunded"
-
-
-if "--with-prepaid" in sys.argv:
-    durable.workflow(prepaid)
-
-
-async def pay_and_cancel(name):
-    """Do that to an execution whose code no process has yet."""
-    from durable.client.requests import Submit
-
-    await client._desk.ask(Submit(name, 1, b"null", name))
-    await client.handle(name).send("paid")
-    await client.handle(name).cancel()
 
 
 @durable.workflow("upgrade-night", limit=durable.Limit(at_once=2))

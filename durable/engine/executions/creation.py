@@ -18,7 +18,7 @@ from durable.engine.executions import deadlines, purging
 from durable.errors import ValueTooLarge
 from durable.journal import failures, forks, idempotency_keys, keys
 from durable.journal.codec import pack
-from durable.journal.entries import Address, Row, Start, Status, StatusRow, Verdict
+from durable.journal.entries import ENCODING, Address, Row, Start, Status, StatusRow, Verdict
 from durable.storage.queries import journal_prefix
 from durable.storage.search_rows import label_keys
 from durable.workflows.machine import Outcome, WorkflowMachine
@@ -54,7 +54,7 @@ def new_start(
         child_base=child_base(workflow_id, incarnation, 0),
         parent=parent,
         module=module,
-        encoding=idempotency_keys.encoding_for(workflow_id),
+        encoding=ENCODING,
         trace=trace,
         has_strict_sagas=True,
         keeps_decimals=True,

@@ -17,7 +17,7 @@ from durable.engine.executions import creation, purging, store_requirements
 from durable.errors import EncodingError, MailRefused, Overloaded, WorkflowAlreadyExists
 from durable.journal.entries import Start, Terms
 from durable.journal.equivalence import are_equivalent
-from durable.journal.values import marks, optional_fields, summaries
+from durable.journal.values import built_ins, marks, optional_fields, summaries
 from durable.workflows.registry import REGISTRY, SCHEDULE_WORKFLOW
 
 RESERVED_S = 2.0
@@ -158,6 +158,7 @@ def _is_same_input(existing_start: Start, input_json: bytes) -> bool:
     definition = REGISTRY.workflows.get(existing_start.workflow)
     if definition is None:
         return False
+    input_json = built_ins.only_decimals(input_json)  # an older execution may hold the same input as plain JSON
     try:
         submitted_input = definition.decode_input(input_json)
         if existing_start.encoding >= 2:

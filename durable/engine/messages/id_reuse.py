@@ -42,6 +42,7 @@ from durable.engine.messages import cancellation, message_acceptance
 from durable.engine.messages.delivery import PostOffice, mailbox_full_error
 from durable.errors import JournalCorrupted, NotRegistered, ReplayError
 from durable.journal import keys
+from durable.journal.codec import to_msgpack
 from durable.journal.entries import Mail, Status, StatusRow
 from durable.workflows import questions
 from durable.workflows.machine import WorkflowMachine
@@ -113,7 +114,7 @@ def _join_run(engine: NodeState, post: PostOffice, execution: Execution, request
 
 
 def _encode_for_later(request: Submit, options: Options) -> bytes:
-    return msgpack.encode(replace(request, options=Options(options.labels, options.timeout_ms)))
+    return to_msgpack(replace(request, options=Options(options.labels, options.timeout_ms)))
 
 
 def _clear_next_run(mailbox: Mailbox, batch: PartitionBatch) -> None:

@@ -11,6 +11,7 @@ from uuid import UUID
 import numpy as np
 
 from durable.journal.values import registered_types, sets
+from durable.journal.values.built_ins import IdText
 
 _AS_TEXT = (float, complex, Decimal, UUID, date)
 _FROM_TEXT: dict[str, Any] = {cls.__name__: getattr(cls, "fromisoformat", cls) for cls in (*_AS_TEXT, time)}
@@ -21,6 +22,8 @@ def write_cell(value: Any, location: str) -> Any:
     """Write an item or a label. Raises `TypeError`, naming ``location``, if it would come back changed."""
     if isinstance(value, np.integer | np.inexact | np.bool_ | np.str_):
         value = value.item()
+    elif type(value) is IdText:
+        value = str(value)
     value_class = type(value)
     if value is None or value_class in (str, int, bool, bytes):
         return value

@@ -120,8 +120,13 @@ def to_json_form(value: Any, dump_options: dict[str, bool], *, sorts_inner_sets:
     adapter, _ = _adapter_and_options(type(value))
     # pydantic's warning about a field of another type quotes its value. Reading the JSON back finds such a field anyway.
     json_dump = adapter.dump_python(value, mode="json", warnings=False, **dump_options)
-    python_dump = adapter.dump_python(value, warnings=False, **dump_options)  # it still has the sets and the zones
-    return _sort_sets_and_add_zones(json_dump, python_dump, sorts_inner_sets)
+    return _sort_sets_and_add_zones(json_dump, to_python(value, dump_options), sorts_inner_sets)
+
+
+def to_python(value: Any, dump_options: dict[str, bool]) -> Any:
+    """Return what pydantic's JSON of a value stands for. It still has the sets, the zones and the built-in classes."""
+    adapter, _ = _adapter_and_options(type(value))
+    return adapter.dump_python(value, warnings=False, **dump_options)
 
 
 def _sort_sets_and_add_zones(json_dump: Any, python_dump: Any, sorts_inner_sets: bool) -> Any:

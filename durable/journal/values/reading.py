@@ -30,8 +30,8 @@ from typing import Any
 import msgspec
 
 from durable.journal.values import (
+    built_ins,
     datetimes,
-    decimals,
     marks,
     optional_fields,
     pydantic_values,
@@ -39,7 +39,8 @@ from durable.journal.values import (
     subclasses,
     unset_fields,
 )
-from durable.journal.values.marks import CLASSES, DECIMALS, FLOATS, MISSING_TIMES, MODELS, NOTES, TYPES, ZONES
+from durable.journal.values.marks import BUILT_INS, CLASSES, FLOATS, MISSING_TIMES, MODELS, NOTES, TUPLES, TYPES, ZONES
+from durable.journal.values.open_parts import has_untyped_part, with_marks_only_where_open
 from durable.journal.values.plain_values import is_always_plain
 from durable.journal.values.type_introspection import (
     DICT_SUBCLASSES,
@@ -71,7 +72,6 @@ from durable.journal.values.type_introspection import (
     short_name,
     union_members,
 )
-from durable.journal.values.untyped_keys import has_untyped_part
 
 encode = msgspec.json.Encoder().encode
 UNREADABLE = (msgspec.MsgspecError, TypeError, ValueError)
@@ -154,8 +154,8 @@ def _needs_zone_tags(hint: Any, marks_present: int) -> bool:
 def _unwanted_notes(hint: Any, marks_present: int) -> int:
     """Return the bits of the notes that no part of a declared type has a use for."""
     may_hold_subclass = marks_present & CLASSES and holds_class(hint, is_record)  # which may have open fields of its own
-    if marks_present & DECIMALS and not has_untyped_part(hint) and not may_hold_subclass:
-        return DECIMALS
+    if marks_present & BUILT_INS and not has_untyped_part(hint) and not may_hold_subclass:
+        return BUILT_INS | TUPLES
     note_bits = marks_present & NOTES
     if not note_bits:
         return 0
@@ -218,6 +218,21 @@ def read_decoded(hint: Any, json_value: Any, marks_present: int) -> Any:
 
 def hint_for_msgspec(hint: Any, marks_present: int) -> Any:
     """Return a type that msgspec can read instead of a declared one. It is the same if msgspec knows everything in it."""
+    msgspec_hint = _hint_for_parts(hint, marks_present)
+    if not (marks_present & TUPLES and _is_open_collection(hint)):
+        return msgspec_hint
+    decode = msgspec.json.Decoder(msgspec_hint, dec_hook=read_custom_type).decode
+    return _custom_type(hint, lambda json_value: decode(encode(built_ins.without_own_mark(json_value))))
+
+
+def _is_open_collection(hint: Any) -> bool:
+    """Whether a type is read from a list, and keeps the marks of its items. The list may have been a tuple."""
+    cls = class_of(bare_hint(hint))
+    is_collection = isinstance(cls, type) and issubclass(cls, abc.Iterable) and not issubclass(cls, abc.Mapping)
+    return is_collection and not is_model(cls)
+
+
+def _hint_for_parts(hint: Any, marks_present: int) -> Any:
     if (reader := _reader_by_marks(hint, marks_present)) is not None:
         return _custom_type(hint, reader)
     if is_native(hint, marks_present):
@@ -226,7 +241,7 @@ def hint_for_msgspec(hint: Any, marks_present: int) -> Any:
     hint = bare_hint(hint)
     if is_alias and is_native(hint, marks_present):
         return hint
-    if is_plain_json(hint) and not marks_present & (FLOATS | DECIMALS):
+    if is_plain_json(hint) and not marks_present & (FLOATS | BUILT_INS):
         return Any
     if is_alias:  # it may contain itself, so it is resolved only when a value is read
         return _custom_type(hint, lambda json_value: read_decoded(hint, json_value, marks_present))
@@ -249,7 +264,7 @@ def hint_for_msgspec(hint: Any, marks_present: int) -> Any:
         ]
     if _is_mapping(hint):
         key_hint = type_args[0]
-        if _is_native_key(key_hint) and not has_zone_tags and not marks_present & DECIMALS:
+        if _is_native_key(key_hint) and not has_zone_tags and not marks_present & BUILT_INS:
             msgspec_args[0] = hint_for_msgspec(key_hint, marks_present & ZONES)
         else:
             msgspec_args[0] = _custom_type(key_hint, functools.partial(_read_key, key_hint, marks_present))
@@ -298,7 +313,7 @@ def _reader_by_marks(annotation: Any, marks_present: int) -> Callable[[Any], Any
     if not marks_present & ~ZONES:
         return None
     hint = bare_hint(annotation)
-    if hint is type(None) or (hint in PRIMITIVE_TYPES and not marks_present & DECIMALS):
+    if hint is type(None) or (hint in PRIMITIVE_TYPES and not marks_present & BUILT_INS):
         return functools.partial(_read_float, annotation) if hint is float and marks_present & FLOATS else None
     if _unwanted_notes(hint, marks_present):
         return lambda json_value: read_decoded(annotation, json_value, marks_present)
@@ -306,16 +321,16 @@ def _reader_by_marks(annotation: Any, marks_present: int) -> Callable[[Any], Any
     if marks_present & CLASSES and is_record(declared_class):
         return functools.partial(_read_record, hint, marks_present)
     if hint is Any:
-        return _read_untyped if marks_present & DECIMALS else registered_types.read
+        return functools.partial(_read_untyped, marks_present)
     if marks_present & MISSING_TIMES and _may_be_missing_time(declared_class):
         return functools.partial(_read_time_or_missing, annotation, marks_present)
     if hint is msgspec.Raw:
         return _read_raw
-    if marks_present & DECIMALS and declared_class in _MAPPINGS and not typing.get_args(hint):  # even its keys are open
-        return lambda json_value: decimals.read(_read_plain_json(dict, json_value))
+    if marks_present & BUILT_INS and declared_class in _MAPPINGS and not typing.get_args(hint):  # even its keys are open
+        return functools.partial(_read_open_mapping, marks_present)
     if declared_class in _WITH_ANY_ITEMS and not typing.get_args(hint):
         return lambda json_value: read_decoded(_WITH_ANY_ITEMS[declared_class], json_value, marks_present)
-    if marks_present & DECIMALS or (marks_present & FLOATS and holds_class(hint, _is_float)):  # it is read part by part
+    if marks_present & BUILT_INS or (marks_present & FLOATS and holds_class(hint, _is_float)):  # it is read part by part
         return None
     return functools.partial(_read_plain_json, hint) if is_plain_json(hint) else None
 
@@ -374,9 +389,20 @@ def is_unknown(hint: Any) -> bool:
 # --- the parts that msgspec cannot read -------------------------------------------------------------------------------
 
 
-def _read_untyped(json_value: Any) -> Any:
-    """Read JSON that may hold both decimals and values of registered types."""
-    return registered_types.read(decimals.read(json_value))
+def _read_untyped(marks_present: int, json_value: Any) -> Any:
+    """Read JSON that may hold both built-in values and values of registered types."""
+    value = registered_types.read(json_value) if marks_present & TYPES else json_value
+    try:
+        return built_ins.read(value) if marks_present & BUILT_INS else value
+    except ValueError as error:  # another machine may know the zone, and the code must not get text here
+        raise registered_types.MissingType(str(error)) from error
+
+
+def _read_open_mapping(marks_present: int, json_value: Any) -> Any:
+    value = _read_untyped(marks_present, json_value)
+    if type(value) is not dict:
+        raise TypeError(f"expected a dict, got {type(value).__qualname__}")
+    return value
 
 
 def _read_plain_json(hint: Any, json_value: Any) -> Any:
@@ -474,9 +500,10 @@ def _read_numpy_number(abstract_class: Any, json_value: Any) -> Any:
 
 
 def _read_key(key_hint: Any, marks_present: int, key_text: str) -> Any:
-    if key_hint is Any and key_text.startswith(marks.DECIMAL):
-        return decimals.read(key_text)
-    key_text = key_text.removeprefix(marks.DECIMAL)
+    marked_text = key_text
+    key_text = built_ins.without_own_mark(marked_text)
+    if key_hint is Any and key_text != marked_text:
+        return _read_untyped(BUILT_INS, marked_text)
     if key_hint in (Any, str) and not marks_present & ZONES:  # the usual case, made quick
         return key_text
     if _is_native_key(key_hint):  # msgspec reads a number from text only in a key
@@ -494,7 +521,7 @@ def _read_union(union: Any, marks_present: int, json_value: Any) -> Any:
     """Read a value of a union. If no name was written with it, it belongs to the one member that has this JSON."""
     members_by_name = named_members(union) or {}
     if type(json_value) is str and Any not in union_members(union):
-        json_value = json_value.removeprefix(marks.DECIMAL)
+        json_value = built_ins.without_own_mark(json_value)
     if type(json_value) is dict and len(json_value) == 1:
         [only_key] = json_value
         if only_key in members_by_name:
@@ -601,17 +628,17 @@ def read_pydantic(cls: Any, marks_present: int, json_value: Any) -> Any:
     is_name_of_field = class_name in getattr(cls, "__pydantic_fields__", {})
     if not is_name_of_field and type(json_value) is dict and json_value.keys() == {class_name}:  # it was written field by field
         return pydantic_values.from_python(cls, _read_model_fields(cls, marks_present, json_value[class_name]))
-    if marks_present & DECIMALS:
-        json_value = decimals.only_in_open_fields(cls, json_value)
+    if marks_present & BUILT_INS:
+        json_value = with_marks_only_where_open(json_value, cls)
     data = encode(json_value)
     remaining_marks = marks.present_in(data) if marks_present & ~ZONES else 0
     if remaining_marks & ~ZONES:  # it has an open field, or was written as another type, such as a dict
         data = marks.remove_notes(NOTES, data)
         json_value = msgspec.json.decode(data)
-        if remaining_marks & (TYPES | DECIMALS):
+        if remaining_marks & (TYPES | BUILT_INS):
             if marks_present & ZONES:
                 json_value = datetimes.read_tagged(json_value)
-            return pydantic_values.from_python(cls, _read_untyped(json_value))
+            return pydantic_values.from_python(cls, _read_untyped(remaining_marks, json_value))
     if marks_present & ZONES and datetimes.has_tags(data):
         return pydantic_values.from_python(cls, datetimes.read_tagged(json_value))
     return pydantic_values.from_json(cls, data)

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
-from durable.journal.values import marks
+from durable.journal.values import built_ins, marks
 from durable.journal.values.type_introspection import cached_per_type, short_name
 
 if TYPE_CHECKING:
@@ -152,6 +152,8 @@ def to_json_form(value: Any) -> Any:
         return value
     if value_class is float:  # the text is in a list, so that no reader can take this object for a `dict[str, str]`
         return value if math.isfinite(value) else {marks.TYPE: marks.NON_FINITE, "value": [str(value)]}
+    if value_class is built_ins.IdText:
+        return str(value)
     if value_class is bytes:
         return {marks.TYPE: _BYTES_NAME, "value": value}
     if value_class is list or value_class is tuple:

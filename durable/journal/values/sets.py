@@ -10,7 +10,7 @@ from uuid import UUID
 
 import msgspec
 
-from durable.journal.values import marks
+from durable.journal.values import built_ins, marks
 
 
 def sorted_members(member_forms: list[Any], encode: Callable[[Any], bytes] = msgspec.json.encode) -> list[Any]:
@@ -21,7 +21,7 @@ def sorted_members(member_forms: list[Any], encode: Callable[[Any], bytes] = msg
     """
     form_classes = {type(form) for form in member_forms}
     if len(form_classes) <= 1 and form_classes <= {int, str, float, bytes}:
-        return sorted(member_forms)
+        return sorted(member_forms, key=built_ins.without_own_mark if str in form_classes else None)
     encoded_members = sorted(map(encode, member_forms), key=_stored_without_notes)
     return [msgspec.Raw(data) for data in encoded_members]
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from durable.journal.values import datetimes, marks
+from durable.journal.values import built_ins, datetimes, marks
 from durable.journal.values.registered_types import DEFAULT_PREFIX
 
 _NAMES_MAX = 8
@@ -29,13 +29,14 @@ _replace_marks = re.compile(
 
 def searchable(json_text: str) -> str:
     """Return recorded JSON without the words that the encoding has added to it. The result is only text to search."""
+    json_text = _without_built_in_marks(json_text)
     if "\\u00" not in json_text:
         return json_text
-    return _replace_marks("", _without_decimals(json_text)).replace(datetimes.MARK.decode(), "[")
+    return _replace_marks("", json_text).replace(datetimes.MARK.decode(), "[")
 
 
-def _without_decimals(json_text: str) -> str:
-    return marks.without_decimals(json_text.encode()).decode() if "\\u00" in json_text else json_text
+def _without_built_in_marks(json_text: str) -> str:
+    return built_ins.without_marks(json_text.encode()).decode() if "\\u00" in json_text or "\t" in json_text else json_text
 
 
 def summarized(json_text: str) -> str:
@@ -44,8 +45,8 @@ def summarized(json_text: str) -> str:
     >>> summarized(r'[{"\u0024durable.type":"numpy.ndarray","\u0024durable.summary":["2x3 float64"],"value":null},1.50]')
     '["<numpy.ndarray 2x3 float64>",1.50]'
     """
-    json_text = _without_decimals(json_text)
-    has_marked_input = "\\u00" in json_text and '"input_json"' in json_text  # see `_summarize_field`
+    json_text = _without_built_in_marks(json_text)
+    has_marked_input = "\\" in json_text and '"input_json"' in json_text  # see `_summarize_field`
     if "\\u0024durable." not in json_text and not has_marked_input:
         return json_text
     try:

@@ -10,6 +10,8 @@ import re
 
 OLDEST_PEER = (0, 13)
 """The oldest release that may run beside this one."""
+OLDEST_PEER_ENCODING = 2
+"""The encoding that such a release announces."""
 
 
 def is_too_old(version: str) -> bool:

@@ -18,7 +18,7 @@ from hypothesis import strategies as st
 
 from durable.errors import EncodingError
 from durable.journal.codec import ANY, encode_value, value_type
-from durable.journal.values import marks, summaries
+from durable.journal.values import built_ins, marks, summaries
 from durable.journal.values.encodings import WRITERS
 
 PRICE = Decimal("12.50")
@@ -92,14 +92,14 @@ def unmarked_json(value, hint):
 def test_decimal_comes_back_and_only_its_mark_is_new(value, hint):
     data = value_type(hint).encode(value)
     assert repr(value_type(hint).decode(data)) == repr(value)
-    assert marks.without_decimals(data) == unmarked_json(value, hint)
+    assert built_ins.without_marks(data) == unmarked_json(value, hint)
     assert json.loads(data) == json.loads(unmarked_json(value, hint))
 
 
 @pytest.mark.parametrize(("value", "plain"), [
-    (Line("1", PRICE), {"code": "1", "price": PRICE}), (Pair("1", PRICE), ["1", PRICE]), (Checked(PRICE), {"amount": PRICE}),
+    (Line("1", PRICE), {"code": "1", "price": PRICE}), (Pair("1", PRICE), ("1", PRICE)), (Checked(PRICE), {"amount": PRICE}),
     (GiftLine("1", PRICE, PRICE), {"code": "1", "price": PRICE, "wrapping": PRICE}), (Vat.STANDARD, Decimal("0.19")),
-    ({PRICE, Decimal(2), "3"}, [PRICE, Decimal(2), "3"]), ({date(2030, 1, 1): PRICE}, {"2030-01-01": PRICE}),
+    ({PRICE, Decimal(2), "3"}, [PRICE, Decimal(2), "3"]), ({date(2030, 1, 1): PRICE}, {date(2030, 1, 1): PRICE}),
 ])  # fmt: skip
 def test_undeclared_record_becomes_plain_json_and_keeps_its_decimals(value, plain):
     assert ANY.decode(ANY.encode(value)) == plain
@@ -152,11 +152,6 @@ def test_people_see_the_plain_text_of_a_schedules_input():
     assert json.loads(summaries.summarized(plan_json)) == {"input_json": '"12.50"'}
 
 
-def test_decimal_key_gets_no_warning(caplog):
-    value_type(dict).encode({PRICE: 1}, "rates: result")
-    assert caplog.messages == []
-
-
 @pytest.fixture
 def pydantic():
     return pytest.importorskip("pydantic")
@@ -185,7 +180,7 @@ def test_model_with_an_open_field_keeps_the_form_of_its_unions(pydantic, meta):
     offer = model(price=PRICE, meta=meta)
     data = value_type(model).encode(offer)
     assert value_type(model).decode(data) == offer
-    assert marks.without_decimals(data) == unmarked_json(offer, model)
+    assert built_ins.without_marks(data) == unmarked_json(offer, model)
 
 
 def test_open_field_of_a_subclass_keeps_its_decimals_in_a_message(pydantic):
@@ -233,4 +228,4 @@ VALUES = st.recursive(
 def test_any_mix_of_text_and_decimals_comes_back(value):
     data = encode_value(value)
     assert repr(ANY.decode(data)) == repr(value)
-    assert marks.without_decimals(data) == msgspec.json.encode(value)
+    assert built_ins.without_marks(data) == msgspec.json.encode(value)

@@ -49,7 +49,7 @@ def test_text_beside_a_zoned_time_stays_text_in_a_model(hint, wrap, unwrap, text
 
 def test_zoned_time_that_is_read_as_text_shows_no_tag():
     hint = tuple[str, Any, Release | str, dict[str, Release]]
-    *texts, releases = value_type(hint).decode(encode_value([AT, AT, AT, {AT: {"at": AT, "detail": {AT: 1}}}]))
+    *texts, releases = value_type(hint).decode(encode_value([AT, AT, AT, {AT: {"at": AT, "detail": {AT: 1}}}], encoding=2))
     assert texts == [AT_TEXT] * 3
     assert releases[AT_TEXT].detail == {AT_TEXT: 1}
 

@@ -46,7 +46,7 @@ class Shipped(Event):
 
 
 def read_from_journal(*words: str) -> Event:
-    data = rb'{"cents":1,"\u0024durable.class":%b}' % encode_value(words)
+    data = rb'{"cents":1,"\u0024durable.class":%b}' % encode_value([*words])
     return value_type(Event).decode(data, is_recorded=True)
 
 

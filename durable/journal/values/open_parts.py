@@ -1,75 +1,29 @@
-"""Warns when the keys of a mapping will come back as text.
-
-JSON's keys are text. ``{0: "low"}`` comes back with its number where ``dict[int, str]`` is declared, and as ``{"0": "low"}`` where
-only ``dict`` or no type is. Programs rely on that, so the value is accepted, but the log says so once.
-"""
+"""Which parts of a value its declared type leaves *open*, as ``Any`` or a bare ``dict`` does, and whether they need a mark."""
 
 from __future__ import annotations
 
-import logging
+import sys
 import typing
 from collections import deque
 from collections.abc import Iterator
-from decimal import Decimal
-from itertools import count, islice, repeat
+from itertools import count, repeat
 from typing import Any
 
+import msgspec
+
+from durable.journal.values import built_ins, datetimes
+from durable.journal.values.plain_values import bytes_left_if_plain
 from durable.journal.values.type_introspection import (
-    PRIMITIVE_TYPES,
     Field,
     bare_hint,
     cached_if_hashable,
     cached_per_type,
     class_of,
     fields,
-    holds_class,
     inner_hints,
     is_model,
-    is_of_numpy,
     union_members,
 )
-
-log = logging.getLogger("durable")
-
-may_have_been_written = False
-"""Whether this process has ever written a key that is not text. Until it has, no value is searched for such keys."""
-
-_KEPT_KEYS = str | Decimal
-"""The keys that come back without a declared type."""
-_PARTS_SAMPLED = 20
-"""How many items of a collection are searched. Its items are usually alike, and the search must not cost as much as writing."""
-_DEPTH_SEARCHED = 5
-NAMES_REMEMBERED = 1_000
-_warned_names: set[str] = set()
-"""The names of the values that have had their warning, such as ``charge: args``."""
-
-
-def warn(value: Any, hint: Any, value_name: str, where: str = "") -> None:
-    """Log a warning if a key inside a value is not text and has no declared type. ``where`` says where to declare it."""
-    if value_name in _warned_names or len(_warned_names) >= NAMES_REMEMBERED or not _may_lack_key_type(hint):
-        return
-    for mapping in _mappings_with_untyped_keys(value, hint, _DEPTH_SEARCHED):
-        _warned_names.add(value_name)
-        key, item = next((key, item) for key, item in mapping.items() if not isinstance(key, _KEPT_KEYS))
-        if any(isinstance(other_key, str) for other_key in mapping):  # no type keeps both kinds of key
-            remedy = "use a list of pairs"
-        else:
-            remedy = f"declare dict[{_type_name(key)}, {_type_name(item)}]{where}"
-        log.warning("%s holds a dict whose %s keys come back as text. To keep them, %s.", value_name, _type_name(key), remedy)
-        return
-
-
-def _type_name(value: Any) -> str:
-    """Return the name of a value's class, or of the plain class that it derives from or stands for."""
-    if is_of_numpy(type(value)):
-        value = value.item()
-    plain_bases = (base for base in type(value).__mro__ if base in PRIMITIVE_TYPES)
-    return "Any" if value is None else next(plain_bases, type(value)).__name__
-
-
-@cached_per_type
-def _may_lack_key_type(hint: Any) -> bool:
-    return holds_class(hint, is_generic)
 
 
 def is_generic(cls: Any) -> bool:
@@ -90,18 +44,66 @@ def has_untyped_part(hint: Any) -> bool:
     return False
 
 
-def _mappings_with_untyped_keys(value: Any, hint: Any, depth_left: int) -> Iterator[dict[Any, Any]]:
-    """Yield the mappings that have a key that will come back as text."""
-    hint = union_member_for(value, bare_hint(hint))
-    is_container = is_generic(class_of(hint))
-    if is_container and isinstance(value, dict):
-        key_hint = next(iter(typing.get_args(hint)), Any)
-        if bare_hint(key_hint) is Any and not all(isinstance(key, _KEPT_KEYS) for key in islice(value, _PARTS_SAMPLED)):
-            yield value
-    if depth_left and (is_container or fields(hint) is not None):
-        for _, part, part_hint in islice(parts_with_hints(value, hint), _PARTS_SAMPLED):
-            if type(part) not in PRIMITIVE_TYPES:
-                yield from _mappings_with_untyped_keys(part, part_hint, depth_left - 1)
+def may_need_marks(value: Any, hint: Any) -> bool:
+    """Whether a value may hold more than JSON at a place that its declared type leaves open."""
+    if type(value) is not hint:
+        hint = union_member_for(value, bare_hint(hint))
+    if not has_untyped_part(hint) or bytes_left_if_plain(value, sys.maxsize, None) >= 0:
+        return False
+    if type(value) is hint and (open_fields := _open_fields(hint)) is not None:
+        return any(may_need_marks(field_value(value, field.name), field.hint) for field in open_fields)
+    if hint is Any or union_members(hint) or not isinstance(value, dict | list | tuple):  # the type does not say what its parts are
+        return True
+    if isinstance(value, dict) and _has_open_keys(hint) and any(type(key) is not str for key in value):
+        return True
+    return any(may_need_marks(part, part_hint) for _, part, part_hint in parts_with_hints(value, hint))
+
+
+@cached_per_type
+def _open_fields(cls: type) -> list[Field] | None:
+    all_fields = declared_fields(cls)
+    return None if all_fields is None else [field for field in all_fields if has_untyped_part(field.hint)]
+
+
+def _has_open_keys(hint: Any) -> bool:
+    return bare_hint(next(iter(typing.get_args(hint)), Any)) is Any
+
+
+def with_marks_only_where_open(json_value: Any, *hints: Any) -> Any:
+    """Return decoded JSON without the marks of its parts that have a type. It is for pydantic, which reads a model as a whole.
+
+    ``hints`` are the types that the JSON may be read as.
+    """
+    if not any(map(has_untyped_part, hints)):
+        return msgspec.json.decode(datetimes.tag_zones(built_ins.remove(msgspec.json.encode(json_value))))
+    members = [member for hint in map(bare_hint, hints) for member in union_members(hint) or [hint]]
+    if Any in members:
+        return json_value
+    json_value = built_ins.without_own_mark(json_value)
+    if type(json_value) is dict:
+        return {key: with_marks_only_where_open(item, *_hints_at(key, members)) for key, item in json_value.items()}
+    if type(json_value) is list:
+        return [with_marks_only_where_open(item, *_hints_at(index, members)) for index, item in enumerate(json_value)]
+    return json_value
+
+
+def _hints_at(key: str | int, hints: list[Any]) -> Iterator[Any]:
+    """Yield what each of these types declares for its part with this key or index."""
+    for hint in hints:
+        type_args = typing.get_args(hint)
+        if is_model(hint) and hint.__pydantic_root_model__:
+            yield Any
+        elif is_model(hint):
+            matches = [field.annotation for name, field in hint.model_fields.items() if key in (name, field.alias)]
+            is_of_another_member = not matches and len(hints) > 1
+            yield from () if is_of_another_member else matches or [Any]
+        elif (hint_fields := fields(hint)) is not None:
+            yield from (field.hint for index, field in enumerate(hint_fields) if key in (field.key, index))
+        elif class_of(hint) is tuple and type_args and type_args[-1] is not ...:
+            yield from (item_hint for index, item_hint in enumerate(type_args) if key == index)
+        elif is_generic(class_of(hint)):
+            item_hints = [type_arg for type_arg in type_args if type_arg is not ...]
+            yield item_hints[-1] if item_hints else Any
 
 
 def union_member_for(value: Any, hint: Any) -> Any:
