@@ -2,6 +2,7 @@
 
 import logging
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
 from typing import Any
@@ -13,7 +14,13 @@ from durable import Context, JournalEntry, WorkflowFailed
 from durable.notebook import Figure, fan_out, journal_timeline, table
 from durable.testing import run
 
-VALUES = {date: date(2030, 5, 17), Decimal: Decimal("42.00"), tuple[int, int]: (3, 4), set[str]: {"tea"}, dict[int, str]: {1: "a"}}
+
+@dataclass
+class Parcel:
+    weight: int
+
+
+VALUES = {Parcel: Parcel(3), set[str]: {"tea"}, date: date(2030, 5, 17), Decimal: Decimal("42.00"), tuple[int, int]: (3, 4)}
 
 
 async def execute(workflow: Any, *given: Any) -> tuple[Any, list[JournalEntry]]:

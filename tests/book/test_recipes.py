@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import logging
 import re
 import runpy
 import shutil
@@ -305,12 +306,13 @@ async def test_two_cards_pay_once_for_a_parcel_wherever_a_cancel_comes(own_regis
     assert is_delivered == can_ship  # the last cancel comes after the end
 
 
-def test_amount_comes_back_without_a_hint_and_a_date_only_with_one(own_registrations, capsys):
+def test_date_comes_back_without_a_hint_and_an_enum_only_with_one(own_registrations, capsys, request):
+    request.addfinalizer(lambda: logging.disable(logging.NOTSET))
     runpy.run_path(str(EXAMPLES / "manual/invoices.py"), run_name="__main__")
-    assert capsys.readouterr().out.splitlines() == [
-        "loose: {'total': Decimal('9.90'), 'due': '2030-05-17'}",
-        "typed: {'total': Decimal('9.90'), 'due': datetime.date(2030, 5, 17)}",
-    ]
+    dated, loose, typed = capsys.readouterr().out.splitlines()
+    assert dated == "{'due': datetime.date(2030, 5, 17), 'prices': {7: Decimal('9.90')}}"
+    assert "loose_invoice: result['plan'] is a member of an enum" in loose
+    assert typed == "{'due': datetime.date(2030, 5, 17), 'plan': <Plan.PRO: 'pro'>}"
 
 
 def pydantic_order(fields):
