@@ -93,6 +93,24 @@ class Folder(pydantic.BaseModel):
     others: tuple[Line | Note, ...]
 
 
+@dataclasses.dataclass
+class Parcel:
+    due: date
+
+
+@dataclasses.dataclass
+class Gift(Parcel):
+    meta: Any
+
+
+class Reminder(Note):
+    meta: Any
+
+
+class Letter(pydantic.BaseModel):
+    note: Note
+
+
 def order(meta):
     return Order(DAY, Verdict.FRAUD, meta)
 
@@ -115,6 +133,8 @@ PLACES = {
     "typed dict": (Row, lambda value: {"day": "2030-01-02", "anything": value}),
     "dataclass": (Order, order),
     "model": (Line, line),
+    "subclass": (list[Parcel], lambda value: [Parcel(DAY), Gift(DAY, value)]),
+    "subclass of a model": (Note, lambda value: Reminder(text="a", meta=value)),
     "nested model": (Invoice, lambda value: Invoice(lines=[line(value)], first=line(None))),
     "model with a zone": (Folder, lambda value: Folder(at=NOON, by_name={"a": line(value)}, others=())),
     "union of models": (Folder, lambda value: Folder(at=NOON, by_name={}, others=(Note(text="a"), line(value)))),
@@ -229,6 +249,11 @@ def test_id_that_has_come_back_as_text_fits_into_a_frame_and_sorts_as_text():
     series = ANY.decode(encode_value(pandas.Series({"id": text, "count": 1})))
     assert series["id"] == str(ID)
     assert ANY.decode(encode_value({text, "!", "z"})) == ["!", ID, "z"]
+
+
+def test_open_field_of_a_subclass_keeps_its_built_ins_inside_a_model():
+    letter = Letter(note=Reminder(text="a", meta={7: (DAY, b"\xff")}))
+    assert value_type(Letter).decode(value_type(Letter).encode(letter)) == letter
 
 
 def test_struct_omits_its_defaults_beside_a_mark():
