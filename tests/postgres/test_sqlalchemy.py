@@ -135,7 +135,7 @@ def invalidates(session: Session) -> None:
         (nests, None, ["a", "e"], []),
         (is_refused_at_the_end, "IntegrityError", [], []),
         (conflicts, 1, ["a"], ["ran", "ran", "hook"]),
-        (converts, [{"text": "100%"}, True], ["a"], []),
+        (converts, ({"text": "100%"}, True), ["a"], []),
         (connects_again, "NotAllowedHere", [], []),
         (invalidates, "OperationalError", [], ["ran"] * 3),
     ],
