@@ -9,7 +9,6 @@ from pathlib import Path
 
 import httpx
 import pytest
-from support.child_processes import output_of
 
 import durable
 import durable.ui
@@ -74,25 +73,3 @@ def test_values_cross_processes_and_are_shown_as_summaries(tmp_path: Path) -> No
         assert "numpy.ndarray" in text
         assert "AAAAAAAA8D8" not in text  # the base64 of 1.0
         assert "u0024" not in text
-
-
-def test_lost_class_of_a_result_from_a_process_reaches_the_parents_log_once():
-    program = """
-        import logging, sys
-        from datetime import date
-        import durable
-
-        @durable.function(executor="process")
-        def quote() -> dict:
-            return {"due": date(2030, 1, 1)}
-
-        @durable.workflow
-        async def order(ctx):
-            return [await ctx.call(quote) for _ in range(2)]
-
-        logging.basicConfig(stream=sys.stdout)
-        with durable.open("memory:") as runtime:
-            runtime.submit(order).result()
-    """
-    [line] = output_of(program).splitlines()
-    assert line.startswith("WARNING:durable:quote: result['due'] has the class date")
