@@ -28,11 +28,14 @@ from durable.client.requests import (
     A,
     ClaimCall,
     Listing,
+    Metadata,
     Origin,
     Purge,
     Repairs,
+    RepairsOf,
     ReportCall,
     Request,
+    Retry,
     RunsOfSchedule,
     Search,
     Submit,
@@ -264,8 +267,24 @@ class LocalDesk:
 
         return await self._read_confirmed(workflow_id, read)
 
-    async def repairs(self, workflow_id: str, fork_numbers: list[int]) -> Repairs:
-        return await self._read_confirmed(workflow_id, partial(manual_retry.check_repairs, self._engine, workflow_id, fork_numbers))
+    async def repairs(self, workflow_id: str, fork_numbers: list[int], despite: tuple[str, ...] = ()) -> Repairs:
+        request = Retry(workflow_id, False, "", despite=despite)
+        repairs = await self._read_confirmed(workflow_id, partial(manual_retry.check_repairs, self._engine, request, fork_numbers))
+        return replace(repairs, retry=repairs.retry or await self._refusal_of_children(request, repairs.child_ids))
+
+    async def _refusal_of_children(self, request: Retry, child_ids: list[str]) -> str:
+        """Say why none of these children can be retried. Return "" as soon as one can, or has been."""
+        desk = self._engine.desk or self
+        refusal = ""
+        for child_id in reversed(child_ids):
+            try:
+                has_failed = (await desk.ask(Metadata(child_id))).status in (Status.FAILED, Status.CANCELLED)
+                refusal = (await desk.ask(RepairsOf(child_id, [], request.despite))).retry if has_failed else ""
+            except WorkflowNotFound:
+                refusal = f"{child_id!r} was purged, or never started."
+            if not refusal:
+                return ""
+        return refusal and f"{request.workflow_id!r} needs its child, so repair that first, and then retry the parent. {refusal}"
 
     async def _follow(self, workflow_id: str, timeout_s: float | None, read: Callable[[StatusRow], T | None]) -> T | None:
         """Read after each write of an execution, until ``read`` finds something or the time is up."""
@@ -361,15 +380,20 @@ class LocalDesk:
             engine.end_without_code(execution, failures.record(WorkflowCancelled(reason or "terminated")))
         await self._wait_until_recorded(partition, workflow_id)
 
-    async def retry(self, workflow_id: str, from_start: bool, request_id: str, force: bool) -> None:
+    async def retry(self, workflow_id: str, from_start: bool, request_id: str, force: bool, despite: tuple[str, ...] = ()) -> None:
         engine = self._engine
         partition = self._check_ownership(workflow_id)
         request_key = keys.request(workflow_id, b"\0retry\0" + request_id.encode())
         async with self._confirming_refusals(partition):
             is_repeated = partial(engine.has_accepted, workflow_id, request_key)
             status_row = await self._wait_until_at_rest(workflow_id, is_repeated, to_retry=True)
+            request = Retry(workflow_id, from_start, request_id, force, despite)
+            if status_row is not None and (child_ids := manual_retry.children_at_stake(engine, request, status_row)):
+                if refusal := await self._refusal_of_children(request, child_ids):
+                    raise WorkflowError(refusal)
+                status_row = await self._wait_until_at_rest(workflow_id, is_repeated, to_retry=True)
             if status_row is not None:
-                manual_retry.retry(engine, workflow_id, status_row, request_key, from_start=from_start, force=force)
+                manual_retry.retry(engine, status_row, request_key, request)
         await self._wait_until_recorded(partition, request_id)
 
     async def purge_one(self, workflow_id: str, request_id: str) -> None:

@@ -13,21 +13,21 @@ from itertools import accumulate
 
 from msgspec.structs import replace
 
-from durable.client.requests import Repairs
+from durable.client.requests import Repairs, Retry
 from durable.engine.core.execution import child_base
 from durable.engine.core.state import NodeState
 from durable.engine.core.transitions import Trigger
 from durable.engine.core.write_barrier import size_of
 from durable.engine.executions import deadlines
-from durable.errors import JournalCorrupted, ValueTooLarge, WorkflowError
+from durable.errors import JournalCorrupted, ValueTooLarge, WorkflowCancelled, WorkflowError
 from durable.journal import idempotency_keys, keys
-from durable.journal.codec import pack
+from durable.journal.codec import SUMMARIES, pack
 from durable.journal.entries import CANCEL, Attempt, Completion, Row, Start, Status, StatusRow
+from durable.journal.journal import entries
 from durable.journal.reopening import (
     ReactedToFailure,
     Reopened,
     has_failed_rollback,
-    marked_as_failed_rollback,
     reopen,
     reopen_compensations,
 )
@@ -43,13 +43,12 @@ CHECKED_BYTES_MAX = 200_000
 """`check_repairs` reads no larger journal. That is about 1,000 small steps."""
 
 
-def retry(
-    engine: NodeState, workflow_id: str, status_row: StatusRow, request_key: bytes, *, from_start: bool = False, force: bool = False
-) -> None:
+def retry(engine: NodeState, status_row: StatusRow, request_key: bytes, request: Retry) -> None:
     """Retry an execution. If it has finished, `NodeState.is_at_rest` must hold. Raises `WorkflowError`, and then writes nothing."""
+    workflow_id = request.workflow_id
     now_ms = engine.now_ms(keys.partition_of(workflow_id))
     history = _lazy_history(engine, workflow_id, status_row)
-    start, writes = _plan(engine, workflow_id, status_row, history, now_ms, from_start=from_start, force=force)
+    start, writes = _plan(engine, request, status_row, history, now_ms)
     execution = engine.load_into_memory(workflow_id, replace(status_row, run=start.run, error=None))
     execution.start = start
     execution.move(Trigger.RETRY)
@@ -71,8 +70,9 @@ def check_may_fork(start: Start) -> None:
     REGISTRY.check_not_deleted(start, "nothing was forked", other_way)
 
 
-def check_repairs(engine: NodeState, workflow_id: str, fork_numbers: Sequence[int], status_row: StatusRow) -> Repairs:
+def check_repairs(engine: NodeState, request: Retry, fork_numbers: Sequence[int], status_row: StatusRow) -> Repairs:
     """Plan each repair, and write nothing. A long journal is not checked, because its replays would hold up all other work."""
+    workflow_id = request.workflow_id
     journal_rows = engine.storage.scan(journal_prefix(workflow_id, status_row.incarnation, status_row.run))
     if any(size > CHECKED_BYTES_MAX for size in accumulate(len(key) + len(value) for key, value in journal_rows)):
         return Repairs()
@@ -81,7 +81,7 @@ def check_repairs(engine: NodeState, workflow_id: str, fork_numbers: Sequence[in
     start = engine.storage.start(workflow_id, status_row)
 
     def check_retry(from_start: bool) -> None:
-        _plan(engine, workflow_id, status_row, history, now_ms, from_start=from_start, force=False)
+        _plan(engine, replace(request, from_start=from_start), status_row, history, now_ms)
 
     def check_fork(at: int) -> None:
         check_may_fork(start)
@@ -91,7 +91,25 @@ def check_repairs(engine: NodeState, workflow_id: str, fork_numbers: Sequence[in
         retry=_refusal_of(partial(check_retry, False)),
         restart=_refusal_of(partial(check_retry, True)),
         forks={at: _refusal_of(partial(check_fork, at)) for at in fork_numbers},
+        child_ids=children_at_stake(engine, request, status_row),
     )
+
+
+def children_at_stake(engine: NodeState, request: Retry, status_row: StatusRow) -> list[str]:
+    """Return the children that a retry would retry, if it would mend nothing else. Those that failed count before cancelled ones."""
+    if request.from_start or request.force or status_row.status not in (Status.FAILED, Status.CANCELLED):
+        return []
+    try:
+        rows = engine.storage.rows(request.workflow_id, status_row.incarnation, status_row.run)
+        plan = _plan_retry(engine, request, status_row, rows, _lazy_history(engine, request.workflow_id, status_row))
+    except (WorkflowError, JournalCorrupted):
+        return []  # the retry itself says why
+    children = [entry for entry in entries(rows) if entry.error is not None and plan.children.get(entry.sequence_number)]
+    failed_children = [entry for entry in children if entry.error.qualname != WorkflowCancelled.__name__]
+    return [
+        rows[0].child_id(entry.sequence_number, SUMMARIES.decode(entry.input_json.encode())[0], len(rows))
+        for entry in ([] if plan.failed_calls else failed_children or children)
+    ]
 
 
 def _refusal_of(check: Callable[[], None]) -> str:
@@ -102,10 +120,9 @@ def _refusal_of(check: Callable[[], None]) -> str:
     return ""
 
 
-def _plan(
-    engine: NodeState, workflow_id: str, status_row: StatusRow, history: LazyHistory, now_ms: int, *, from_start: bool, force: bool
-) -> tuple[Start, list[Write]]:
+def _plan(engine: NodeState, request: Retry, status_row: StatusRow, history: LazyHistory, now_ms: int) -> tuple[Start, list[Write]]:
     """Return the first row of the retried run, and all writes of its journal. Raises `WorkflowError` to refuse the retry."""
+    workflow_id = request.workflow_id
     if status_row.status is Status.DIVERGED:
         raise WorkflowError(f"{workflow_id!r} has diverged and needs no retry: it continues once its code matches its journal")
     if status_row.status not in (Status.FAILED, Status.CANCELLED):
@@ -113,8 +130,8 @@ def _plan(
     if engine.config.declare_schedules and workflow_id in REGISTRY.schedules and REGISTRY.schedules[workflow_id] is None:
         raise WorkflowError(f"the schedule {workflow_id!r} has been ended. To start it again, declare it with its workflow.")
     refusal = f"{workflow_id!r} cannot be retried, and nothing was changed"
-    if from_start:
-        if not force:
+    if request.from_start:
+        if not request.force:
             with suppress(JournalCorrupted):  # a retry from the start must not depend on the old journal
                 history().check(0, "retried from the start", "force=True, or --force")
         start, writes = _plan_new_run(engine, workflow_id, status_row, now_ms)
@@ -124,7 +141,7 @@ def _plan(
         if has_failed_rollback([status_row.error]):
             other_way = "Its rollback has failed, and only that version can finish it."
         REGISTRY.check_not_deleted(engine.storage.start(workflow_id, status_row), refusal, other_way)
-        start, writes = _reopen_run(engine, workflow_id, status_row, history, now_ms, force)
+        start, writes = _reopen_run(engine, request, status_row, history, now_ms)
     start_key = journal_prefix(workflow_id, status_row.incarnation, start.run) + keys.number(0)
     writes.append((start_key, pack(start)))
     size_bytes = size_of(writes)
@@ -145,10 +162,9 @@ def _lazy_history(engine: NodeState, workflow_id: str, status_row: StatusRow) ->
     return history
 
 
-def _plan_retry(
-    engine: NodeState, workflow_id: str, status_row: StatusRow, rows: Sequence[Row], history: LazyHistory, force: bool
-) -> Reopened:
+def _plan_retry(engine: NodeState, request: Retry, status_row: StatusRow, rows: Sequence[Row], history: LazyHistory) -> Reopened:
     """Finish a rollback that the run has ended in. Otherwise continue the run if that helps, or finish an earlier rollback."""
+    workflow_id, force = request.workflow_id, request.force
     start = rows[0]
     assert isinstance(start, Start)
     was_cancelled = status_row.status is Status.CANCELLED or deadlines.has_timed_out(start, status_row.error, status_row.updated_at)
@@ -160,24 +176,26 @@ def _plan_retry(
         return finish_rollback()
     can_replay = partial(_can_replay, workflow_id, engine.config.value_bytes_max)
     try:
-        plan = reopen(workflow_id, rows, None if was_cancelled else status_row.error, force=force, fits_code=can_replay)
+        error = None if was_cancelled else status_row.error
+        plan = reopen(workflow_id, rows, error, force=force, fits_code=can_replay, despite=request.despite)
+        if plan.first_passed_over is not None and history().objection(plan.first_passed_over):
+            raise ReactedToFailure(f"{workflow_id!r} may have run a saga's step or compensation since. Nothing was changed.")
     except ReactedToFailure as reaction:
         if history().has_unfinished_rollback:
             return finish_rollback()
-        refusal = f"{reaction} {history().advice(reaction.failed_number)}"
-        errors = [status_row.error, *(row.error for row in rows if type(row) is Completion)]
-        raise WorkflowError(marked_as_failed_rollback(refusal) if has_failed_rollback(errors) else refusal) from None
+        raise WorkflowError(f"{reaction} {history().advice()}") from None
     mends_nothing = plan.cut_row_number == len(rows)
     return finish_rollback() if mends_nothing and history().failed_compensations else plan
 
 
 def _reopen_run(
-    engine: NodeState, workflow_id: str, status_row: StatusRow, history: LazyHistory, now_ms: int, force: bool
+    engine: NodeState, request: Retry, status_row: StatusRow, history: LazyHistory, now_ms: int
 ) -> tuple[Start, list[Write]]:
+    workflow_id = request.workflow_id
     run_address = workflow_id, status_row.incarnation, status_row.run
     rows = engine.storage.rows(*run_address)
     prefix = journal_prefix(*run_address)
-    plan = _plan_retry(engine, workflow_id, status_row, rows, history, force)
+    plan = _plan_retry(engine, request, status_row, rows, history)
     writes: list[Write] = [
         (prefix + keys.number(index), pack(row)) for index, row in enumerate(plan.kept_rows, plan.cut_row_number)
     ]
@@ -197,12 +215,16 @@ def _reopen_run(
         waiting_attempts[sequence_number] = Attempt(
             sequence_number, attempt_number, began_ms, now_ms, completion.error, completion.timestamp
         )
+    answered_numbers = {row.sequence_number for row in (*rows[: plan.cut_row_number], *plan.kept_rows) if type(row) is Completion}
+    open_attempts = {number: attempt for number, attempt in last_attempts.items() if number not in answered_numbers}
+    for attempt in (open_attempts | waiting_attempts).values():
+        writes.append(attempt_write(*run_address, replace(attempt, counted_from=(attempt.attempt, 0))))
     for sequence_number, attempt in waiting_attempts.items():
-        writes.append(attempt_write(*run_address, attempt))
         # The timer shows that the next attempt has not begun. Without it, a call with once=True would get OutcomeUnknown.
         timer_key = keys.timer(keys.partition_of(workflow_id), attempt.next_at_ms, workflow_id, status_row.run, sequence_number)
         writes.append((timer_key, b""))
-    return _start_after_retry([*rows[: plan.cut_row_number], *plan.kept_rows], plan, now_ms), writes
+    start = _start_after_retry([*rows[: plan.cut_row_number], *plan.kept_rows], plan, now_ms)
+    return replace(start, despite=request.despite), writes
 
 
 def _start_after_retry(remaining_rows: Sequence[Row], plan: Reopened, now_ms: int) -> Start:

@@ -28,19 +28,31 @@ T = TypeVar("T", bound=Hashable)
 class Lane(Generic[T]):
     """The tickets of one key."""
 
-    __slots__ = ("admitted", "closed_until", "queue", "running", "start_times", "waiting")
+    __slots__ = ("admitted", "closed_until", "held", "queue", "running", "start_times", "waiting")
 
     def __init__(self) -> None:
         self.waiting: set[T] = set()
         """The tickets of this key whose turn has not come. They move on to ``admitted``, and to ``running`` when a body begins."""
         self.admitted: set[T] = set()
         self.running: set[T] = set()
-        self.queue: list[tuple[tuple[float, ...], int, T]] = []
+        self.queue: list[tuple[tuple[float, ...], int, T, str]] = []
         """A heap of the waiting tickets, by rank and arrival. A ticket that has left stays in it until it reaches the top."""
         self.start_times: deque[float] = deque()
         """When bodies began within the longest window, oldest first."""
-        self.closed_until = -inf
-        """No ticket is admitted before this time."""
+        self.closed_until: dict[str, float] = {}
+        """For each function that has raised `TryAgain`: no ticket of it is admitted before this time. "" stands for all."""
+        self.held: list[tuple[tuple[float, ...], int, T, str]] = []
+        """The entries that have reached the top of the queue while the lane was closed to their function."""
+
+    def reopen(self, now: float) -> None:
+        if min(self.closed_until.values()) <= now:
+            self.closed_until = {function: until for function, until in self.closed_until.items() if until > now}
+            while self.held:
+                heapq.heappush(self.queue, self.held.pop())
+
+    @property
+    def open_to_all_at(self) -> float:
+        return max(self.closed_until.values(), default=-inf)
 
 
 class Blockage(NamedTuple):
@@ -74,11 +86,11 @@ class Limiter(Generic[T]):
         length_s, _ = max(self.windows)
         return length_s
 
-    def ask(self, key: bytes, ticket: T, rank: tuple[float, ...] = ()) -> None:
+    def ask(self, key: bytes, ticket: T, rank: tuple[float, ...] = (), function: str = "") -> None:
         """Queue a new ticket. The lowest rank goes first."""
         lane = self.lanes[key]
         lane.waiting.add(ticket)
-        heapq.heappush(lane.queue, (rank, next(self._arrivals), ticket))
+        heapq.heappush(lane.queue, (rank, next(self._arrivals), ticket, function))
 
     def mark_begun(self, key: bytes, ticket: T, now: float) -> None:
         lane = self.lanes[key]
@@ -92,9 +104,9 @@ class Limiter(Generic[T]):
         lane.admitted.discard(ticket)
         lane.running.discard(ticket)
 
-    def close(self, key: bytes, reopens_at: float) -> None:
+    def close(self, key: bytes, reopens_at: float, function: str = "") -> None:
         lane = self.lanes[key]
-        lane.closed_until = max(lane.closed_until, reopens_at)
+        lane.closed_until[function] = max(lane.closed_until.get(function, -inf), reopens_at)
 
     def admit(self, key: bytes, now: float) -> list[T]:
         """Return the tickets whose turn has come."""
@@ -102,14 +114,18 @@ class Limiter(Generic[T]):
         admitted_tickets = []
         while lane.start_times and lane.start_times[0] + self.longest_window_s <= now:
             lane.start_times.popleft()
-        while lane.waiting and self._opens_at(lane) <= now:
-            _, _, ticket = heapq.heappop(lane.queue)
-            if ticket in lane.waiting:
+        if lane.closed_until:
+            lane.reopen(now)
+        while lane.waiting and lane.queue and self._opens_at(lane) <= now:
+            _, _, ticket, function = entry = heapq.heappop(lane.queue)
+            if lane.closed_until and (function in lane.closed_until or "" in lane.closed_until):
+                lane.held.append(entry)
+            elif ticket in lane.waiting:
                 lane.waiting.remove(ticket)
                 lane.admitted.add(ticket)
                 admitted_tickets.append(ticket)
         is_lane_empty = not (lane.waiting or lane.admitted or lane.running or lane.start_times)
-        if is_lane_empty and lane.closed_until <= now:
+        if is_lane_empty and not lane.closed_until:
             del self.lanes[key]
         return admitted_tickets
 
@@ -121,7 +137,7 @@ class Limiter(Generic[T]):
         if lane is None or lane.admitted or lane.running:
             return inf
         windows_end_at = lane.start_times[-1] + self.longest_window_s if lane.start_times else -inf
-        return max(lane.closed_until, windows_end_at)
+        return max(lane.open_to_all_at, windows_end_at)
 
     def is_blocked(self, key: bytes) -> bool:
         """Whether tickets wait in a lane, and can only be admitted when another leaves."""
@@ -139,7 +155,7 @@ class Limiter(Generic[T]):
     def _opens_at(self, lane: Lane[T]) -> float:
         if self.at_once is not None and len(lane.admitted) + len(lane.running) >= self.at_once:
             return inf
-        opens_at = max(self.closed_until, lane.closed_until)
+        opens_at = self.closed_until if lane.queue else max(self.closed_until, min(lane.closed_until.values()))
         for length_s, max_starts in self.windows:
             starts_left = max_starts - len(lane.admitted)
             if starts_left <= 0:

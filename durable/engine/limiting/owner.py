@@ -74,7 +74,8 @@ class LimitOwner:
             self._last_arrival_number += 1
             reported_ticket.arrival = self._last_arrival_number
             self._tickets[reported_ticket.token] = reported_ticket
-            self._limiter.ask(reported_ticket.key, reported_ticket.token, (*reported_ticket.rank, reported_ticket.arrival))
+            rank = *reported_ticket.rank, reported_ticket.arrival
+            self._limiter.ask(reported_ticket.key, reported_ticket.token, rank, reported_ticket.function)
             self._write(reported_ticket)
         elif reported_ticket.asked_ms > stored_ticket.asked_ms:  # a deploy has changed the numbers
             stored_ticket.since_ms = stored_ticket.since_ms or stored_ticket.asked_ms
@@ -104,7 +105,7 @@ class LimitOwner:
             self._begin(ticket)
         self._limiter.leave(ticket.key, ticket.token)
         if reported_ticket.hold_off_s:
-            self._limiter.close(ticket.key, self._now() + reported_ticket.hold_off_s)
+            self._limiter.close(ticket.key, self._now() + reported_ticket.hold_off_s, ticket.function)
         keep_row_s = max(self._limiter.longest_window_s, reported_ticket.hold_off_s)
         if ticket.phase is Phase.BEGUN and keep_row_s:  # the next owner needs the row while it counts in a window or a hold-off
             ticket.phase = Phase.ENDED
@@ -153,10 +154,10 @@ class LimitOwner:
         if ticket.phase >= Phase.BEGUN and longest_window_s:
             insort(lane.start_times, began_at)
         if ticket.phase is Phase.WAITING:
-            self._limiter.ask(ticket.key, ticket.token, (*ticket.rank, ticket.arrival))
+            self._limiter.ask(ticket.key, ticket.token, (*ticket.rank, ticket.arrival), ticket.function)
         elif ticket.phase is Phase.ENDED:
             reopens_at = self._to_loop_time(ticket.ended_ms) + ticket.hold_off_s if ticket.hold_off_s else -inf
-            self._limiter.close(ticket.key, reopens_at)
+            self._limiter.close(ticket.key, reopens_at, ticket.function)
             self._delete_at(ticket, max(began_at + longest_window_s, reopens_at))
         else:
             holding_tokens = lane.admitted if ticket.phase is Phase.GRANTED else lane.running

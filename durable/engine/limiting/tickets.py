@@ -85,6 +85,8 @@ class Ticket(msgspec.Struct, array_like=True):
     ended_ms: int = 0
     since_ms: int = 0
     """When the wait began, if that was before ``asked_ms``. Only operators need it."""
+    function: str = ""
+    """The name of the function, whose other calls a `TryAgain` holds back."""
 
     @property
     def limit_id(self) -> str:
