@@ -20,6 +20,7 @@ from typing import Any, TypeVar
 from msgspec.structs import replace
 
 from durable.client.backlog import Backlog, Receipt
+from durable.client.bulk import in_batches
 from durable.client.following import Position, Recorded, StreamPage
 from durable.client.limits import LimitReport
 from durable.client.listing import Found, Mark, Totals
@@ -28,11 +29,9 @@ from durable.client.requests import (
     A,
     ClaimCall,
     Listing,
-    Metadata,
     Origin,
     Purge,
     Repairs,
-    RepairsOf,
     ReportCall,
     Request,
     Retry,
@@ -51,7 +50,9 @@ from durable.engine.core.state import Ownership
 from durable.engine.core.time_slices import Slices
 from durable.engine.core.transitions import Trigger
 from durable.engine.engine import Engine
-from durable.engine.executions import creation, manual_retry, purging, search_index, submits, time_index
+from durable.engine.executions import creation, manual_retry, purging, retry_of_parents, search_index, submits, time_index
+from durable.engine.executions.manual_retry import ManualRetry
+from durable.engine.executions.retry_of_parents import OwnCheck
 from durable.engine.messages import cancellation, id_reuse, message_acceptance
 from durable.errors import (
     ClusterError,
@@ -267,24 +268,18 @@ class LocalDesk:
 
         return await self._read_confirmed(workflow_id, read)
 
-    async def repairs(self, workflow_id: str, fork_numbers: list[int], despite: tuple[str, ...] = ()) -> Repairs:
-        request = Retry(workflow_id, False, "", despite=despite)
-        repairs = await self._read_confirmed(workflow_id, partial(manual_retry.check_repairs, self._engine, request, fork_numbers))
-        return replace(repairs, retry=repairs.retry or await self._refusal_of_children(request, repairs.child_ids))
+    async def repairs(self, workflow_id: str, fork_numbers: list[int], only: Retry | None = None) -> Repairs:
+        engine = self._engine
+        request = only or Retry(workflow_id, False, "")
 
-    async def _refusal_of_children(self, request: Retry, child_ids: list[str]) -> str:
-        """Say why none of these children can be retried. Return "" as soon as one can, or has been."""
-        desk = self._engine.desk or self
-        refusal = ""
-        for child_id in reversed(child_ids):
-            try:
-                has_failed = (await desk.ask(Metadata(child_id))).status in (Status.FAILED, Status.CANCELLED)
-                refusal = (await desk.ask(RepairsOf(child_id, [], request.despite))).retry if has_failed else ""
-            except WorkflowNotFound:
-                refusal = f"{child_id!r} was purged, or never started."
-            if not refusal:
-                return ""
-        return refusal and f"{request.workflow_id!r} needs its child, so repair that first, and then retry the parent. {refusal}"
+        def check(status_row: StatusRow) -> OwnCheck:
+            if only is not None and engine.has_accepted(workflow_id, _retry_key(only)):
+                return OwnCheck(Repairs(finishes_rollback=True))  # its parent repeats a request that it has handed on
+            return manual_retry.check_repairs(engine, request, None if only else fork_numbers, status_row)
+
+        own = await self._read_confirmed(workflow_id, check)
+        decision = await retry_of_parents.decide(engine.desk or self, request, own)
+        return replace(decision.repairs, restart=own.repairs.restart, forks=own.repairs.forks)
 
     async def _follow(self, workflow_id: str, timeout_s: float | None, read: Callable[[StatusRow], T | None]) -> T | None:
         """Read after each write of an execution, until ``read`` finds something or the time is up."""
@@ -380,21 +375,28 @@ class LocalDesk:
             engine.end_without_code(execution, failures.record(WorkflowCancelled(reason or "terminated")))
         await self._wait_until_recorded(partition, workflow_id)
 
-    async def retry(self, workflow_id: str, from_start: bool, request_id: str, force: bool, despite: tuple[str, ...] = ()) -> None:
+    async def retry(self, *fields: Any) -> None:
         engine = self._engine
-        partition = self._check_ownership(workflow_id)
-        request_key = keys.request(workflow_id, b"\0retry\0" + request_id.encode())
+        request = Retry(*fields)
+        partition = self._check_ownership(request.workflow_id)
         async with self._confirming_refusals(partition):
-            is_repeated = partial(engine.has_accepted, workflow_id, request_key)
-            status_row = await self._wait_until_at_rest(workflow_id, is_repeated, to_retry=True)
-            request = Retry(workflow_id, from_start, request_id, force, despite)
-            if status_row is not None and (child_ids := manual_retry.children_at_stake(engine, request, status_row)):
-                if refusal := await self._refusal_of_children(request, child_ids):
-                    raise WorkflowError(refusal)
-                status_row = await self._wait_until_at_rest(workflow_id, is_repeated, to_retry=True)
-            if status_row is not None:
-                manual_retry.retry(engine, status_row, request_key, request)
-        await self._wait_until_recorded(partition, request_id)
+            retry = await self._plan_retry(request)
+            if retry is not None and retry.check.has_questions:
+                desk = engine.desk or self
+                decision = await retry_of_parents.decide(desk, request, retry.check)
+                if decision.repairs.retry:
+                    raise WorkflowError(decision.repairs.retry)
+                await in_batches(desk.ask, list(decision.handed_on))
+                retry = None if decision.handed_on else await self._plan_retry(request)  # it may have changed meanwhile
+            if retry is not None:
+                retry.write(_retry_key(request))
+        await self._wait_until_recorded(partition, request.request_id)
+
+    async def _plan_retry(self, request: Retry) -> ManualRetry | None:
+        """Return None for a repeated request."""
+        is_repeated = partial(self._engine.has_accepted, request.workflow_id, _retry_key(request))
+        status_row = await self._wait_until_at_rest(request.workflow_id, is_repeated, to_retry=True)
+        return None if status_row is None else ManualRetry(self._engine, request, status_row)
 
     async def purge_one(self, workflow_id: str, request_id: str) -> None:
         engine = self._engine
@@ -717,3 +719,7 @@ def _raise_if_any(lost_partitions: dict[int, NotOwner]) -> None:
 
 def not_found(workflow_id: str) -> WorkflowNotFound:
     return WorkflowNotFound(f"there is no execution with the id {workflow_id!r}")
+
+
+def _retry_key(request: Retry) -> bytes:
+    return keys.request(request.workflow_id, b"\0retry\0" + request.request_id.encode())

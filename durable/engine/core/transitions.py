@@ -54,6 +54,7 @@ TRANSITIONS: dict[tuple[Status, Trigger], Status] = {
     (Status.DIVERGED, Trigger.DIVERGE): Status.DIVERGED,
     (Status.FAILED, Trigger.RETRY): Status.PENDING,
     (Status.CANCELLED, Trigger.RETRY): Status.PENDING,
+    (Status.COMPLETED, Trigger.RETRY): Status.PENDING,  # only to finish a rollback
 }
 FROM_ANY_STATUS = {Trigger.CANCELLED: Status.CANCELLED, Trigger.TIME_OUT: Status.FAILED}
 """These end any unfinished execution, even one whose code cannot run."""
