@@ -72,10 +72,10 @@ class RetryPlanner:
         """Say what the operator has yet to vouch for. Return "" if the plan may be carried out."""
         if unnamed_steps := self._unnamed_steps(plan):
             flags = " ".join(f"--despite {shlex.quote(name)}" for name in plan.later_steps)
+            restart = "If it has undone the earlier steps, as a refund does, retry from the start, which does everything again."
             return (
                 f"{self._describe_later_steps(unnamed_steps)} If that work did no harm, such as an alert, retry with "
-                f"despite={plan.later_steps!r}, or {flags}. If it has undone the earlier steps, as a refund does, retry from the "
-                "start, which does everything again."
+                f"despite={plan.later_steps!r}, or {flags}. {self._history.advice(restart)}"
             )
         return "" if force else reopening.refusal_to_repeat(self._workflow_id, plan.failed_calls)
 
@@ -84,7 +84,8 @@ class RetryPlanner:
 
     def _describe_later_steps(self, names: list[str]) -> str:
         cause = "it was cancelled" if self._error is None else "the failure"
-        return f"{self._workflow_id!r} did more after {cause} ({', '.join(names)}), and a retry would forget that. Nothing was changed."
+        steps = ", ".join(names)
+        return f"{self._workflow_id!r} did more after {cause} ({steps}), and a retry would forget that. Nothing was changed."
 
     def _reopen(self, error: Failure | None, first_dropped: int | None = None) -> Reopened:
         return reopening.reopen(self._workflow_id, self._rows, error, self._despite, self._fits_code, first_dropped)
@@ -138,9 +139,10 @@ class RetryPlanner:
             if (receive_number := reopening.expired_receive(self._rows, error)) is not None:
                 return self._reopen(self._error, receive_number)
             raised_error = raised_error.__context__
+        restart = "If a step has returned something wrong, retry from the start, which does everything again."
         raise WorkflowError(
-            f"{self._workflow_id!r} would fail again at once, with {failures.headline(outcome.error)}. Nothing was changed. Deploy "
-            f"the mended code first. If the code is right: {self._history.advice()}"
+            f"{self._workflow_id!r} would fail again at once, with {failures.headline(outcome.error)}. Nothing was changed. If that "
+            f"is a bug, deploy the mended code first. {self._history.advice(restart)}"
         )
 
     def _first_misfit(self, rows: Sequence[Row]) -> int:

@@ -65,12 +65,11 @@ async def test_a_retried_parent_waits_for_a_child_that_was_retried_by_hand():
 
 
 @asynchronous
-async def test_a_retried_parent_is_told_why_its_child_cannot_be_retried():
+async def test_retry_of_a_parent_is_refused_with_the_reason_of_its_child():
     async with await open_node() as runtime:
         handle = await failed_family(runtime, refunds=True)
-        await handle.retry()
-        with pytest.raises(WorkflowFailed, match=r"'child' did more after the failure \(rare-step\)"):
-            await handle
+        with pytest.raises(WorkflowError, match=r"'child' did more after the failure \(rare-step\)"):
+            await handle.retry()
 
 
 @asynchronous

@@ -122,11 +122,13 @@ async def revived(handle: durable.WorkflowHandle[Any]) -> None:
 
 
 @asynchronous
-async def test_a_parent_whose_failed_child_is_gone_fails_and_says_so() -> None:
+async def test_a_parent_whose_failed_child_is_gone_is_refused_unless_it_is_forced() -> None:
     async with await open_node() as node:
         handle = await failed(node, family, [["ship"]], "f")
         await node.handle("f/0").forget()
-        await handle.retry()
+        with pytest.raises(WorkflowError, match="'f/0' was purged"):
+            await handle.retry()
+        await handle.retry(force=True)
         with pytest.raises(WorkflowFailed, match="'f/0' was purged"):
             await handle
 

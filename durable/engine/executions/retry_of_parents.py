@@ -94,9 +94,8 @@ async def _ask_child(desk: Desk, parent_id: str | None, request: Retry) -> Repai
 def _refusal_for(parent_id: str, own: Repairs, refusals: list[Repairs]) -> Repairs:
     """Report the child whose refusal ``despite`` can lift, if there is one."""
     refusal = next((each for each in refusals if each.later_steps), refusals[0])
+    reason = f"{parent_id!r} can go on only after its child. {refusal.retry}"
     if not refusal.later_steps:
-        return Repairs(
-            f"{parent_id!r} waits for a child that cannot be retried. Repair the child, and then the parent. {refusal.retry}"
-        )
+        return Repairs(reason)
     later_steps = dict.fromkeys(name for each in (*refusals, own) for name in each.later_steps)
-    return Repairs(f"{own.retry} {parent_id!r} waits for a child. {refusal.retry}".lstrip(), later_steps=list(later_steps))
+    return Repairs(f"{own.retry} {reason}".lstrip(), later_steps=list(later_steps))

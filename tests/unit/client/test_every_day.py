@@ -205,4 +205,5 @@ async def test_a_saga_that_rolled_back_after_its_own_code_raised_is_not_retried(
         for then in ("raises", "wraps"):
             with pytest.raises(WorkflowError, match=r"did more after the failure \(steered-step-once\)"):
                 await (await failed(node, buggy_saga, then)).retry()
-        await (await failed(node, buggy_saga, "carries on")).retry()
+        with pytest.raises(WorkflowError, match="would fail again at once, with ValueError: an unrelated bug"):
+            await (await failed(node, buggy_saga, "carries on")).retry()

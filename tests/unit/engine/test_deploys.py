@@ -259,7 +259,7 @@ async def test_a_retry_from_the_start_is_refused_if_only_a_deleted_version_takes
 
 
 @in_virtual_time
-async def test_a_parent_whose_child_has_lost_its_version_fails_again_and_can_be_retried_later() -> None:
+async def test_a_parent_whose_child_has_lost_its_version_is_refused_and_can_be_retried_later() -> None:
     deploy(2)
     async with await opened(InMemoryStore.open(), park_after=0) as node:
         handle = await node.submit(parent)
@@ -267,9 +267,8 @@ async def test_a_parent_whose_child_has_lost_its_version_fails_again_and_can_be_
         await node.handle("order").terminate()
         await asyncio.sleep(1)
         deploy(3)
-        await handle.retry()
-        with pytest.raises(durable.WorkflowFailed, match="'order' cannot be retried"):
-            await handle.result(60)
+        with pytest.raises(durable.WorkflowError, match="'order' cannot be retried"):
+            await handle.retry()
         await node.handle("order").retry(from_start=True, force=True)
         await node.handle("order").send("go")
         await handle.retry()

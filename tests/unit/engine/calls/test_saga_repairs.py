@@ -154,7 +154,7 @@ async def test_retry_leaves_a_compensation_alone_if_the_code_went_on_and_a_later
     async with after_outage("ship", "undo card", "receipt", way="goes on") as (_, handle):
         await handle.retry()
         assert await ending(handle) == "COMPLETED"
-        with pytest.raises(WorkflowError, match=r"a step still stands\. If you have checked"):
+        with pytest.raises(WorkflowError, match=r"a step still stands\. A plain retry finishes it"):
             await handle.fork(0)
     assert EVENTS == ["receipt"]
 
@@ -287,8 +287,8 @@ async def test_compensation_with_once_that_may_have_happened_needs_force():
     SECONDS["undo card"] = 60
     async with after_outage("ship", workflow=parent, way="undoes once") as (runtime, handle):
         SECONDS.clear()
-        await handle.retry()
-        await settle()
+        with pytest.raises(WorkflowError, match="retry 'child' with force=True"):
+            await handle.retry()
         with pytest.raises(WorkflowError, match="its child 'child'"):
             await handle.retry(from_start=True)
         with pytest.raises(WorkflowError, match="once=True"):
@@ -326,28 +326,25 @@ async def test_retry_of_a_parent_finishes_the_rollback_of_its_child():
 
 
 @in_virtual_time
-async def test_parent_that_has_reacted_names_the_child_to_retry():
+async def test_parent_that_has_reacted_hands_the_retry_on_to_its_child():
     async with after_outage("ship", "undo card", workflow=parent, way="tells") as (runtime, handle):
-        for repair in handle.retry(), handle.retry(from_start=True), handle.fork(0):
+        for repair in handle.retry(from_start=True), handle.fork(0):
             with pytest.raises(WorkflowError, match="its child 'child' has failed"):
                 await repair
-        await runtime.handle("child").retry()
+        await handle.retry()
         assert await ending(runtime.handle("child")) == "ConnectionError"
     assert EVENTS == ["undo card"]
 
 
-@pytest.mark.parametrize(
-    ("way", "only", "retried", "refused"),
-    [("", None, ["order-7"], []), ("tells", None, ["child"], ["order-7"]), ("", "mend-order", ["child"], [])],
-)
+@pytest.mark.parametrize(("way", "only"), [("", None), ("tells", None), ("", "mend-order")])
 @in_virtual_time
-async def test_bulk_retry_finishes_the_rollback_of_a_child(way, only, retried, refused):
+async def test_bulk_retry_finishes_the_rollback_of_a_child(way, only):
     async with after_outage("ship", "undo card", workflow=parent, way=way) as (runtime, _):
         assert not await runtime.retry(workflow=only, from_start=True)
         outcome = await runtime.retry(workflow=only)
         await settle()
-    assert outcome == retried
-    assert list(outcome.refused) == refused
+    assert outcome == ["order-7"]
+    assert not outcome.refused
     assert EVENTS == ["undo card"]
 
 
@@ -442,9 +439,9 @@ async def test_refused_retry_advises_no_restart_that_would_be_refused():
         await asyncio.sleep(90)
         BROKEN.add("ship")
         await settle()
-        with pytest.raises(WorkflowError, match=r"entry 4\. A retry from the start is refused too"):
+        with pytest.raises(WorkflowError, match=r"--despite mend-do\. A retry from the start is refused too"):
             await handle.retry()
-        await handle.fork(4)
+        await handle.retry(despite="mend-do")
 
 
 @pytest.mark.parametrize(

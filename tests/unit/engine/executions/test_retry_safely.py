@@ -214,7 +214,7 @@ async def test_a_retry_keeps_what_other_branches_did_after_the_failure_but_not_a
         assert OUTSIDE.runs == {"ship": 2, "mail": 2, "track": 1, "bill": 1, "book": 1}
         assert len({key for keys in OUTSIDE.keys.values() for key in keys}) == 5
         OUTSIDE.broken.add("ship")
-        with pytest.raises(WorkflowError, match="fork it at the step that failed"):
+        with pytest.raises(WorkflowError, match="--despite steered-step"):
             await (await failed(node, branches, True)).retry()
 
 

@@ -608,12 +608,12 @@ async def echoes_a_timeout(ctx: Context) -> None:
 
 
 @in_virtual_time
-async def test_an_error_that_only_reads_like_a_timeout_is_retried_as_a_failure() -> None:
+async def test_an_error_that_only_reads_like_a_timeout_counts_as_a_failure() -> None:
     async with await open_node() as node:
         handle = await node.submit(echoes_a_timeout, timeout=5)
         await timed_out_after(handle)
-        await handle.retry()  # a real timeout would be refused, because of the clean-up
-        assert await timed_out_after(handle) == 5
+        with pytest.raises(durable.WorkflowError, match="would fail again at once"):  # a real timeout would name the clean-up
+            await handle.retry()
         assert len(NOTED) == 1
 
 
