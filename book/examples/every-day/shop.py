@@ -18,10 +18,19 @@ def ship(order: int) -> None:
     print("courier: shipped order", order)
 
 
+@durable.function
+def mark_failed(order: int) -> None:
+    print("shop: marked order", order, "as failed")
+
+
 @durable.workflow
 async def sell(ctx: durable.Context, order: int) -> None:
     await ctx.call(charge, order)
-    await ctx.call(ship, order)
+    try:
+        await ctx.call(ship, order)
+    except ConnectionError:
+        await ctx.call(mark_failed, order)
+        raise
 
 
 if __name__ == "__main__":

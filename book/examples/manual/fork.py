@@ -1,33 +1,24 @@
-import logging
-
 import durable
 
-logging.disable()  # the failure would be logged with its traceback
-courier = {"is_up": False}
+printer = {"has_ink": False}
 
 
 @durable.function
 def do(action: str) -> None:
-    if action == "ship" and not courier["is_up"]:
-        raise ConnectionError("no courier")
+    if action == "print the label" and not printer["has_ink"]:
+        action = "print a blank label"
     print(f"{durable.current_call().workflow_id}: {action}")
 
 
 @durable.workflow
 async def sell(ctx: durable.Context) -> None:
     await ctx.call(do, "charge")  # entry 0
-    try:
-        await ctx.call(do, "ship")  # entry 1
-    except ConnectionError:
-        await ctx.call(do, "alert")
-        raise
+    await ctx.call(do, "print the label")  # entry 1
 
 
 if __name__ == "__main__":
     with durable.open("orders.db") as runtime:
         handle = runtime.submit(sell, workflow_id="order-7")
-        try:
-            handle.result()
-        except durable.WorkflowFailed:
-            courier["is_up"] = True
-            handle.fork(at=1, workflow_id="order-7b").result()
+        handle.result()
+        printer["has_ink"] = True
+        handle.fork(at=1, workflow_id="order-7b").result()

@@ -22,7 +22,7 @@ from durable.journal.entries import Envelope, EnvelopeKind, Status
 from durable.workflows.machine import ENTRIES_MAX, Outcome, WorkflowMachine
 from durable.workflows.registry import ROLLBACK_WORKFLOW
 
-SENDER_NUMBER = ENTRIES_MAX
+_SENDER_NUMBER = ENTRIES_MAX
 """The sequence number in the address of a record's parent. No command has it."""
 
 
@@ -31,7 +31,7 @@ def at_end_of_run(execution: Execution, machine: WorkflowMachine, outcome: Outco
     if not machine.has_failed_saga:
         return
     is_unfinished = bool(machine.sagas.unfinished_compensations)
-    envelope = Envelope(EnvelopeKind.CANCEL, execution.address(SENDER_NUMBER), _record_id(execution), 0)
+    envelope = Envelope(EnvelopeKind.CANCEL, execution.address(_SENDER_NUMBER), _record_id(execution), 0)
     if is_unfinished and outcome.status is not Status.FAILED:
         error = SagaRollbackFailed(
             f"{execution.workflow_id!r} of the workflow {execution.workflow_name!r} has gone on after a compensation failed, so a "
@@ -48,9 +48,9 @@ def _record_id(execution: Execution) -> str:
 
 
 def complete_record(engine: NodeState, envelope: Envelope) -> bool:
-    """Return False if there is no failed record, and so nothing was written."""
+    """Handle a CANCEL whose receiver has finished. Return False unless that is a failed record, which is then completed."""
     record_id = envelope.receiver
-    start = creation.start_of(engine, record_id)
+    start = creation.start_of(engine, record_id) if envelope.sender.sequence_number == _SENDER_NUMBER else None
     if start is None or start.parent != envelope.sender:
         return False
     if not engine.is_at_rest(record_id) or (status_row := engine.storage.status(record_id)) is None:
