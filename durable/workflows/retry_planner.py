@@ -57,7 +57,7 @@ class RetryPlanner:
         plan = self._reopen(self._error)
         if plan.cut_row_number == len(self._rows) and self._history.failed_compensations:
             return self._finish_rollback()
-        if not plan.later_steps and self._has_raised_by_itself():
+        if not plan.later_steps and self._needs_replay():
             plan = self._try_in_replay(plan)
         if not plan.later_steps:
             return plan
@@ -111,22 +111,30 @@ class RetryPlanner:
             )
         return self._finish_rollback()
 
-    # --- an error of the workflow's own code
+    # --- if the rows point to no step
 
-    def _has_raised_by_itself(self) -> bool:
+    def _needs_replay(self) -> bool:
+        """Whether the workflow's own code has raised, or the operator names steps of a run that was stopped."""
         error = self._error
-        return error is not None and error.verdict != Verdict.IMPOSED and not reopening.rows_of_culprits(self._rows, error)
+        if error is None:
+            return bool(self._despite)
+        return error.verdict != Verdict.IMPOSED and not reopening.rows_of_culprits(self._rows, error)
 
     def _try_in_replay(self, plan: Reopened) -> Reopened:
-        """The stored error points to no step, so run the code to see what it does now."""
+        """Run the code to see what it does now."""
         rows = plan.rewrite(self._rows)
         assert isinstance(rows[0], Start)
         try:
             machine = replay_registered(rows[0], rows, self._workflow_id, 0, self._value_bytes_max)
         except NonDeterminismError:  # the mended code no longer enters its `except` block
             return self._reopen(self._error, self._first_misfit(rows))
-        except (NotRegistered, ReplayError):  # the execution will wait for its code
-            return plan
+        except (NotRegistered, ReplayError):
+            if self._despite and self._error is not None:
+                raise WorkflowError(
+                    f"only the code of {self._workflow_id!r} can tell which steps followed its error. Nothing was changed. Start a "
+                    "process with the mended code, and retry then."
+                ) from None
+            return plan  # the execution will wait for its code
         with closing(machine):
             outcome = machine.code_outcome
             if outcome is None or outcome.error is None or machine.commands:

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from support.memory_nodes import asynchronous, open_node, reached
 
-from durable import MailRefused, Status, WorkflowCancelled, WorkflowFailed, function, workflow
+from durable import MailRefused, Status, WorkflowCancelled, WorkflowError, WorkflowFailed, function, workflow
 from durable.journal.entries import Address, Envelope, EnvelopeKind
 
 broken = set()

@@ -13,6 +13,7 @@ from durable import Context, RetryPolicy, Status, WorkflowError
 from durable.client.requests import RepairsOf
 from durable.storage import InMemoryStore
 from durable.testing import check_replay, lives, virtual
+from durable.workflows.registry import REGISTRY
 
 
 @pytest.fixture(autouse=True)
@@ -206,6 +207,27 @@ async def test_retry_before_the_fix_is_refused():
     async with after_outage(invoice, broken=["code"]) as (_, handle):
         SERVICES.broken.add("code")
         assert "would fail again at once, with KeyError" in await refusal(handle, despite=ALERT)
+
+
+@in_virtual_time
+async def test_retry_that_no_code_could_check_is_repaired_after_it_has_diverged(monkeypatch):
+    store = InMemoryStore.open()
+    SERVICES.broken.add("code")
+    async with await durable.NodeRuntime.make(durable.NodeStorage.make(store)) as node:
+        handle = await node.submit(invoice, workflow_id="order")
+        await settle()
+        with monkeypatch.context() as without_code:
+            without_code.delitem(REGISTRY.workflows, invoice.name)
+            assert "Start a process with the mended code" in await refusal(handle, despite=ALERT)
+            await handle.retry()
+    SERVICES.broken.clear()
+    async with await durable.NodeRuntime.make(durable.NodeStorage.make(store)) as node:
+        handle = node.handle("order")
+        assert await ending(handle) is Status.DIVERGED
+        await handle.terminate()
+        await handle.retry(despite=ALERT)
+        assert await handle == "shipped"
+    assert SERVICES.done() == ["charge", "alert", "ship"]
 
 
 @pytest.mark.parametrize("children", [[("sale", "")], [("family", [("sale", "")])]], ids=["child", "grandchild"])
