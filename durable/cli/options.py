@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from durable.client.arguments import NUMBER_MAX, checked_labels, label_of
+from durable.client.arguments import NUMBER_MAX, STATUS_GROUPS, checked_labels, label_of
 from durable.errors import DurableError
 from durable.journal.entries import Status
 from durable.journal.retry import LONGEST_DELAY_S
@@ -55,6 +55,10 @@ def status_of(text: str) -> Status:
     try:
         return Status(text.upper())
     except ValueError:
+        if text.lower() in STATUS_GROUPS:
+            raise ArgumentTypeError(
+                f"{text!r} is not a status; for that group, run `durable latest --status {text.lower()}`"
+            ) from None
         names = ", ".join(status.value for status in Status)
         raise ArgumentTypeError(f"{text!r:.80} is not a status; the statuses are {names}") from None
 

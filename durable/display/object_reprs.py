@@ -73,7 +73,7 @@ def _executions(listed: Executions, head: tuple[str, str] | None = None) -> Figu
                 tag("span", esc(item.workflow), class_="durable-what"),
                 chip(item.status.value, STATUS_KIND[item.status]),
                 code(shorten(given, 40), given),
-                brief(result, 60) if item.error else code(shorten(result), result),
+                brief(result, 60) if item.error or item.retrying else code(shorten(result), result),
                 esc(_took(item)),
             ]
         )
@@ -90,6 +90,8 @@ def _executions(listed: Executions, head: tuple[str, str] | None = None) -> Figu
 
 
 def _result(item: WorkflowMetadata) -> str:
+    if item.retrying:
+        return f"retrying after {failure(item.retrying)}"
     return failure(item.error) if item.error else value(item.output_json)
 
 
@@ -105,6 +107,7 @@ def _execution_record(item: WorkflowMetadata) -> dict[str, Any]:
         "input": plain(item.input_json),
         "output": plain(item.output_json),
         "error": failure(item.error) if item.error else None,
+        "retrying": failure(item.retrying) if item.retrying else None,
         "created_at": item.created_at,
         "updated_at": item.updated_at,
         "took_s": (item.updated_at - item.created_at) / 1000 if item.status.finished else None,
@@ -214,6 +217,7 @@ def _execution(item: WorkflowMetadata) -> Figure:
     values = {"input": value(item.input_json), "result": value(item.output_json)}
     remarks = {
         "error": failure(item.error) if item.error else "",
+        "retrying": failure(item.retrying) if item.retrying else "",
         "begins": f"{when(item.begins_at)} UTC" if item.begins_at else "",
         "timeout": f"{when(item.times_out_at)} UTC" if item.times_out_at else "",
         "labels": ", ".join(f"{name}={given}" for name, given in item.labels.items()),
@@ -223,7 +227,8 @@ def _execution(item: WorkflowMetadata) -> Figure:
     facts = [(key, shorten(given, CARD_CHARS_MAX), code(shorten(given, CARD_CHARS_MAX), given)) for key, given in values.items()]
     facts += [(key, given, esc(given).replace("\n", "<br/>")) for key, given in remarks.items()]
     html = _head_line(head) + html_table([], [[key, cell] for key, given, cell in facts if given])
-    lines = [f"{item.workflow_id}  {version}  {item.status.value}", *(f"  {key:<7} {given}" for key, given, _ in facts if given)]
+    lines = [f"{item.workflow_id}  {version}  {item.status.value}"]
+    lines += [f"  {key:<{8 if item.retrying else 7}} {given}" for key, given, _ in facts if given]
     return Figure(html, "\n".join(map(one_line, lines)), [_execution_record(item)])
 
 

@@ -557,6 +557,12 @@ class LocalDesk:
         await self._confirm_all_reads(ownerships)
         return Totals(total_count, parked_count + in_memory_count, failed_count)
 
+    async def count_retrying(self, partitions: Sequence[int] | None) -> int:
+        ownerships = await self._wait_until_indexed(partitions)
+        await self._run_per_partition(ownerships, partial(time_index.find_retrying, self._engine))
+        await self._confirm_all_reads(ownerships)
+        return sum(len(ownership.retrying_marks) for ownership in ownerships.values())
+
     async def versions(self, partitions: Sequence[int] | None) -> list[VersionInUse]:
         ownerships = await self._wait_until_indexed(partitions)
         versions_in_use = list[VersionInUse]()

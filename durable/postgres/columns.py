@@ -154,6 +154,7 @@ class _Execution(msgspec.Struct, gc=False):
     owner: str = ""
     output: str | None = None
     error: str | None = None
+    retrying: str | None = None
     incarnation: bytes = b""
     run: int = 0
     paused: bool = False
@@ -171,6 +172,7 @@ class _Execution(msgspec.Struct, gc=False):
         self.run = _bigint(row.run)
         self.output = _json(row.output_json)
         self.error = _headline(row.error)
+        self.retrying = _headline(row.retrying)
         if self.packed() != data:
             self.rest = data
         return row
@@ -184,6 +186,7 @@ class _Execution(msgspec.Struct, gc=False):
     def hide(self, sealed: bytes) -> None:
         self.output = None
         self.error = self.error and _HIDDEN
+        self.retrying = self.retrying and _HIDDEN
         self.rest = sealed
 
     def write(self) -> tuple[bytes, bytes]:

@@ -310,7 +310,7 @@ def test_an_emptied_schema_is_refused_by_name_and_migrate_repairs_it(monkeypatch
     for attempt in attempts:
         with pytest.raises(durable.StoreError, match=r"lacks the rows that it was created with.*durable migrate"):
             attempt()
-    assert postgres.migrate(db.url) == (version, 3)
+    assert postgres.migrate(db.url) == (version, 4)
     with durable.open(db.url) as runtime:
         assert runtime.submit(remind).result() == "reminded"
         assert runtime.totals().all == 1
@@ -330,7 +330,7 @@ def test_lost_partitions_stop_a_worker_and_lost_totals_only_get_a_warning(db, ca
 
 def test_a_migrate_with_nothing_to_do_needs_to_read_only_the_version(db):
     _, url = with_role(db, "select on {schema}.durable_version")
-    assert postgres.migrate(url) == (3, 3)
+    assert postgres.migrate(url) == (4, 4)
 
 
 def test_migrate_gives_no_partitions_to_a_schema_that_a_move_is_filling(db):

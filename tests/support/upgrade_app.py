@@ -143,6 +143,54 @@ async def schedule_new_year(name, hour):
         await asyncio.sleep(0.02)
 
 
+async def refund():
+    raise ConnectionError("certificate expired")
+
+
+async def take_back(ctx, is_returned):
+    await (ctx.call("refund") if is_returned else ctx.receive("never"))
+
+
+if "--with-refunds" in sys.argv:
+    durable.function(retry=durable.RetryPolicy(initial_delay=3600, max_delay=3600))(refund)
+    durable.workflow(take_back)
+
+
+async def begin_refund():
+    """Start an order that only waits, and one whose refund fails. Return when both are parked."""
+    handles = [await client.submit("take_back", name == "returned", workflow_id=name) for name in ("kept", "returned")]
+    while [(await handle.status()).name for handle in handles] != ["WAITING", "WAITING"]:
+        await asyncio.sleep(0.02)
+
+
+async def pause(workflow_id):
+    await client.handle(workflow_id).pause()
+
+
+async def replay_refund():
+    """Make the owner load the order whose refund has failed, and wait until that shows."""
+    await client.handle("returned").pause()
+    await client.handle("returned").resume()
+    while not await retrying_ids():
+        await asyncio.sleep(0.02)
+
+
+async def has_retrying_gauge():
+    from durable.prometheus import exposition
+
+    metrics = await exposition(client)
+    assert b"durable_up 1" in metrics
+    return b"durable_retrying_executions" in metrics
+
+
+async def retrying_ids():
+    return [execution.workflow_id for execution in await client.latest(status="retrying")]
+
+
+async def cancel_retrying():
+    return await client.cancel(workflow="take_back", status="retrying")
+
+
 def opened(kind, where, *more):
     if kind == "node":
         from durable.cluster import ClusterConfig, ClusterNode

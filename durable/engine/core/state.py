@@ -42,11 +42,13 @@ class Ownership:
         "ahead_ms",
         "began_ms",
         "epoch",
+        "has_all_retrying_marks",
         "ids_being_purged",
         "is_encrypted",
         "is_searchable",
         "now_ms",
         "partition",
+        "retrying_marks",
         "row_counts",
         "search_rows",
     )
@@ -68,6 +70,10 @@ class Ownership:
         """An encrypted partition's rows of `keys.BY_SEARCH`, once a search has needed them."""
         self.is_searchable = False
         """Whether those rows are complete, here or in the store."""
+        self.retrying_marks: set[tuple[int, str]] = set()
+        """The time of creation and the id of each execution that is retrying a call."""
+        self.has_all_retrying_marks = False
+        """Whether that set also has the executions that were parked before this ownership began."""
 
     def index(self, batch: PartitionBatch, key: bytes, *, is_present: bool) -> None:
         """Add a row to a table by time, or remove one."""

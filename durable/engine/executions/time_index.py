@@ -3,6 +3,9 @@
 Three tables of empty rows serve as indexes (see `durable.journal.keys`): every execution, the failed ones, and the open ones that
 may have left memory. All other open ones are in memory. So an execution that runs straight through costs one row, and a step none.
 
+The executions that are retrying a call are indexed only in memory, where no other release can leave the index stale. The owner
+reads the parked executions for that once after each adoption, when somebody first asks.
+
 A store from release 0.1.0 lacks these tables. A partition's clock row tells whether they are complete
 (`durable.storage.queries.clock_write`), and if not, the partition is indexed when it is first searched.
 
@@ -37,6 +40,8 @@ TAIL_ROWS = 12
 
 def needs_search_rows(request: Search) -> bool:
     """Whether `merge_newest_first` needs the rows of `durable.engine.executions.search_index`."""
+    if request.is_retrying:
+        return False
     is_rare_status = request.statuses is not None and Status.COMPLETED not in request.statuses and not _asks_only_for_open(request)
     return not request.of_failures and bool(request.labels or request.workflow is not None or is_rare_status)
 
@@ -47,7 +52,11 @@ def _asks_only_for_open(request: Search) -> bool:
 
 def add_candidate_sources(engine: NodeState, request: Search, sources: list[Iterable[Mark]], partition: int) -> Iterator[None]:
     """Add the partition's candidates for a search to ``sources``, from the smallest tables that have them all."""
-    if needs_search_rows(request) and (search_rows := search_index.rows_of(engine, partition)) is not None:
+    if request.is_retrying:
+        yield from find_retrying(engine, partition)
+        retrying_marks = engine.ownerships[partition].retrying_marks
+        partition_sources = [iter(_newest_first(retrying_marks, request.before))]
+    elif needs_search_rows(request) and (search_rows := search_index.rows_of(engine, partition)) is not None:
         prefixes = search_rows.narrowest(request.statuses, request.workflow, request.labels)
         partition_sources = [search_rows.marks(prefix, request.before, reverse=True) for prefix in prefixes]
     else:
@@ -67,14 +76,18 @@ def add_candidate_sources(engine: NodeState, request: Search, sources: list[Iter
 
 def candidates_in_memory(engine: NodeState, partitions: Collection[int], request: Search) -> list[Mark]:
     """The candidates that `add_candidate_sources` may lack because they are at work, newest first."""
-    if not (_asks_only_for_open(request) or needs_search_rows(request)):
+    if request.is_retrying or not (_asks_only_for_open(request) or needs_search_rows(request)):
         return []
     marks = [
         (execution.created_at, execution.workflow_id)
         for execution in engine.live.values()
         if execution.partition in partitions and _may_match(execution, request)
     ]
-    return sorted((mark for mark in marks if request.before is None or mark < request.before), reverse=True)
+    return _newest_first(marks, request.before)
+
+
+def _newest_first(marks: Iterable[Mark], before: Mark | None) -> list[Mark]:
+    return sorted((mark for mark in marks if before is None or mark < before), reverse=True)
 
 
 def _may_match(execution: Execution, request: Search) -> bool:
@@ -162,6 +175,20 @@ def count(engine: NodeState, partition: int) -> Iterator[None]:
             rows.update((key, value) for key, value in engine.batches.unsettled_writes(partition) if key.startswith(prefix))
             ownership.row_counts[table] = sum(value is not None for value in rows.values())
             yield
+
+
+def find_retrying(engine: NodeState, partition: int) -> Iterator[None]:
+    """Complete `Ownership.retrying_marks`. An execution in memory keeps its own mark current, and may be ahead of its row."""
+    ownership = engine.ownerships[partition]
+    if ownership.has_all_retrying_marks:
+        return
+    for created_at, workflow_id in engine.storage.by_time(partition, keys.PARKED):
+        with suppress(JournalCorrupted):
+            status_row = None if workflow_id in engine.live else engine.storage.status(workflow_id)
+            if status_row is not None and status_row.retrying is not None:
+                ownership.retrying_marks.add((created_at, workflow_id))
+        yield
+    ownership.has_all_retrying_marks = True
 
 
 def rebuild(engine: NodeState, partition: int) -> Iterator[None]:
