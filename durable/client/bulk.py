@@ -38,7 +38,7 @@ class Matches:
         """As in `Executions`."""
 
     def add(self, execution: WorkflowMetadata) -> None:
-        self.by_id[execution.workflow_id] = replace(execution, input_json="null", error=None)
+        self.by_id[execution.workflow_id] = replace(execution, input_json="null", error=None, retrying=None)
         if execution.error is not None and execution.error.qualname == SagaRollbackFailed.__qualname__:
             self.failed_rollback_ids.add(execution.workflow_id)
         if is_unstarted_child(execution.error):

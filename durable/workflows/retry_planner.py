@@ -149,8 +149,8 @@ class RetryPlanner:
             raised_error = raised_error.__context__
         restart = "If a step has returned something wrong, retry from the start, which does everything again."
         raise WorkflowError(
-            f"{self._workflow_id!r} would fail again at once, with {failures.headline(outcome.error)}. Nothing was changed. If that "
-            f"is a bug, deploy the mended code first. {self._history.advice(restart)}"
+            f"{self._workflow_id!r} would fail again at once, with {failures.headline(outcome.error)}. Nothing was changed. "
+            f"If that is a bug, deploy the mended code first. {self._history.advice(restart)}"
         )
 
     def _first_misfit(self, rows: Sequence[Row]) -> int:
