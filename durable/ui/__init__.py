@@ -14,7 +14,7 @@ module            what it knows
 `access_control`  who may come in
 `data_source`     how the store is asked
 `routes`          what each address reads or does
-`forms`           how a form says what its page showed
+`forms`           how a form says what its page showed, and what is ticked
 `actions`         what the buttons of one execution do
 `answers`         the forms that send a message
 `bulk_retries`    how many failures are counted, and then retried
@@ -75,9 +75,12 @@ def app(
       actions (cross-site request forgery). Apart from updating itself, the web UI works without JavaScript.
     - A list of executions reads only the newest rows of the store's index. A search reads further back, in a series of short
       requests. A count that is still being computed is shown as dots. The chart reads up to 1,500 failures, and shades the
-      hours that it has not fully counted.
+      hours that it has not fully counted. The warning of failing steps counts up to 200 executions.
+    - After a refused form, a reload or Back shows the refusal again, and sends nothing. The script keeps it in the browser's
+      history for that, with the text that was typed. Without JavaScript, the browser offers to send the form again.
     - The page of one execution reads its whole journal, and shows a hundred steps at a time. If it has finished, and its
       journal has at most 200 KB, its owner replays that journal, to tell which retries and forks it would refuse.
+      For a longer journal, the page offers a plain retry, and ``despite`` takes the command line.
     - Two forms that reach different server processes at the same moment may both be reported as done. A retry, a fork or an answer
       still happens once, but *Run now* can then start two runs.
     - A journal does not record that the workflow stopped waiting for a step. The web UI can infer this for ``receive(timeout=…)``

@@ -92,6 +92,8 @@ class Guard:
         )
         if _TOKEN_IN_QUERY.search(query):
             advice = "That token is wrong. `durable ui` prints a new one whenever it starts; a mounted UI gets it as token=."
+        if request.method == "POST":
+            advice = f"Nothing was done. {advice}"
         return PlainTextResponse(advice, 401, {"WWW-Authenticate": "Bearer"})
 
 

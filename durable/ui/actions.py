@@ -12,11 +12,12 @@ from durable.client import outcomes, scheduling
 from durable.client.base import Client
 from durable.client.bulk import Matches
 from durable.client.outcomes import Outcome
+from durable.client.requests import RepairsOf
 from durable.errors import MailRefused, ValueTooLarge, WorkflowAlreadyExists, WorkflowError
 from durable.journal.entries import Status, WorkflowMetadata
 from durable.ui import answers, notices
 from durable.ui.formatting import moment, sentence, when
-from durable.ui.forms import Form, digest, existing_fork, fork_id, shown_ms, stamp_of
+from durable.ui.forms import Form, digest, existing_fork, fork_id, shown_ms, stamp_of, ticked
 from durable.ui.markup import Visit, el, hidden, join
 from durable.workflows.registry import SCHEDULE_ID, SCHEDULE_WORKFLOW
 
@@ -47,7 +48,9 @@ async def act(form: Form, visit: Visit, target: Target, client: Client) -> Respo
         status = one.status.value.lower()
         raise WorkflowError(f"{target.id!r} has changed since the page was loaded, and is {status} now. Nothing was done.")
     if seen and target.verb in ("retry", "restart") and "after" not in form and (forked_id := await existing_fork(client, one)):
-        again = visit.form(target.verb, target.id, hidden(seen=seen, after=forked_id), el("button.danger", "Retry all the same"))
+        again = visit.form(
+            target.verb, target.id, hidden(**{**form, "after": forked_id}), el("button.danger", "Retry all the same")
+        )
         return _ask_again(visit, one, "Nothing was retried", _was_forked(visit, forked_id, "A retry"), again)
     match target.verb:
         case "pause":
@@ -60,8 +63,11 @@ async def act(form: Form, visit: Visit, target: Target, client: Client) -> Respo
             outcome = await outcomes.terminate(handle, form.get("reason", ""))
         case "retry" | "restart":
             # The same form has the same request id, even if two processes serve it at once.
-            await handle.retry(from_start=target.verb == "restart", request_id=seen and digest(seen, target.verb))
+            request_id = seen and digest(seen, target.verb)
+            await handle.retry(despite=list(ticked(form, "despite")), from_start=target.verb == "restart", request_id=request_id)
             outcome = begun(client)
+        case "roll-back":
+            outcome = await _finish_rollback(form, one, client)
         case "send" if "channel" in form:
             return await _send(form, visit, one, client)
         case "fork":
@@ -88,6 +94,14 @@ def _show(visit: Visit, workflow_id: str, verb: str, outcome: Outcome) -> Respon
 def _ask_again(visit: Visit, one: WorkflowMetadata, title: str, reason: str, form: str, code: int = 409) -> Response:
     back = visit.url("execution", id=one.workflow_id)
     return HTMLResponse(visit.problem(title, el("p", reason), el("div.actions", form), back=back), code)
+
+
+async def _finish_rollback(form: Form, one: WorkflowMetadata, client: Client) -> Outcome:
+    """The stamp does not show that a child's rollback has been finished since. A retry could then continue a cancelled order."""
+    if not (await client._desk.ask(RepairsOf(one.workflow_id, []))).finishes_rollback:
+        raise WorkflowError(f"{one.workflow_id!r} has no rollback that can be finished now. Nothing was done.")
+    await client.handle(one.workflow_id).retry(request_id=form.get("shown") and digest(stamp_of(one), form["shown"]))
+    return begun(client)
 
 
 async def _send(form: Form, visit: Visit, one: WorkflowMetadata, client: Client) -> Response:

@@ -17,7 +17,6 @@ HOURS = 72
 PAGE = 300
 PAGES_MAX = 5
 """The chart reads at most this many pages of `PAGE` failures."""
-KINDS_MAX = 8
 
 
 @dataclass(slots=True)
@@ -96,7 +95,7 @@ class Chart:
         counts = Counter(kind for failed_ms, kinds in self.failures if failed_ms in span_ms for kind in kinds)
         is_partial = any(span_ms.start // HOUR_MS <= hour < span_ms.stop // HOUR_MS for hour in self.uncounted_hours)
         chips = []
-        for kind, count in counts.most_common(KINDS_MAX):
+        for kind, count in counts.most_common():
             is_chosen = kind == asked.error
             to = visit.url(**asked.query(error=None if is_chosen else kind))
             chips.append(el("a", kind, el("b", f"{count:,}{'+' * is_partial}"), href=to, aria_current=is_chosen and "true"))

@@ -15,14 +15,15 @@ from durable.journal.entries import Status, WorkflowMetadata
 from durable.ui.formatting import HOUR_MS, hour_name, kinds_in, moment
 
 SPANS = {"": "any time", "1": "the last hour", "24": "the last day", "168": "the last week"}
-SIFTED_MAX = 1_000
+READS_MAX = 20
+"""How many requests one page of a list may take."""
 _Hours = Annotated[int, msgspec.Meta(ge=1, le=10**7)]
 
 
 class Filter(msgspec.Struct, frozen=True, omit_defaults=True):
     """The query of a list's address."""
 
-    tab: Literal["", "failed", "open", "all"] = ""
+    tab: Literal["", "failed", "retrying", "open", "all"] = ""
     """If it is empty, the page shows the failures, or everything if there are none."""
     text: str | None = None
     workflow: str | None = None
@@ -48,6 +49,10 @@ class Filter(msgspec.Struct, frozen=True, omit_defaults=True):
             status=self.status if self.tab in ("all", "") else None,
             hours=None if self.hour else self.hours,
         )
+
+    def trimmed_label(self) -> str | None:
+        """Return the label without the spaces around its name and its value, which come with pasting."""
+        return self.label and "=".join(part.strip() for part in self.label.split("=", 1))
 
     def words(self) -> str:
         """Describe every field that narrows the list, or return "" if none does."""
@@ -77,13 +82,13 @@ class Filter(msgspec.Struct, frozen=True, omit_defaults=True):
         text = self.text or (self.schedule and f"{self.schedule}/") or (self.error and f"{self.error}:")
         return {"status": status, "workflow": self.workflow, "text": text, "labels": labels, **span}
 
-    async def find(self, client: Client, limit: int) -> Latest:
-        """Return a page of the list. A search whose results are mostly sifted out reads on, up to `SIFTED_MAX` of them."""
+    async def find(self, client: Client, limit: int, *, reads_on: bool) -> Latest:
+        """Return a page of the list. The store gives up after a few hundred misses, and only ``reads_on`` continues from there."""
         found = await client.latest(limit, before=self.before, **self.arguments())
         page_size = len(found)
         found[:] = filter(self.keeps, found)
-        for _ in range(SIFTED_MAX // limit):
-            if found.more is None or page_size < limit or len(found) >= limit:
+        for _ in range(READS_MAX):
+            if found.more is None or len(found) >= limit or (page_size < limit and not reads_on):
                 break
             page = await client.latest(limit, before=found.more, **self.arguments())
             page_size = len(page)
@@ -96,5 +101,6 @@ class Filter(msgspec.Struct, frozen=True, omit_defaults=True):
         return found
 
     def keeps(self, one: WorkflowMetadata) -> bool:
-        has_error = not self.error or (one.error is not None and self.error in kinds_in(one.error))
+        error = one.error or one.retrying
+        has_error = not self.error or (error is not None and self.error in kinds_in(error))
         return has_error and (not self.schedule or is_run_of(self.schedule, one.workflow_id))

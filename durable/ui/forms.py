@@ -8,15 +8,17 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Annotated
 
 import msgspec
+from markupsafe import Markup
 
 from durable.client.base import Client
 from durable.errors import DurableError
-from durable.journal.entries import WorkflowMetadata
+from durable.journal.entries import FAILURES, WorkflowMetadata
+from durable.ui.markup import el
 
 LOOK_S = 2.0
 """How long a retry waits to learn whether somebody has forked its execution."""
@@ -28,6 +30,30 @@ def shown_ms(form: Form) -> int:
     """Raises `ValueError`."""
     milliseconds: int = msgspec.convert(form["shown"], Milliseconds, strict=False)
     return milliseconds
+
+
+def field_name(kind: str, subject: str) -> str:
+    """Name the checkbox of an id or a step. A form would change the line breaks in its plain name."""
+    return f"{kind}-{subject.encode().hex()}"
+
+
+def ticked(form: Form, kind: str) -> dict[str, str]:
+    """Return the values of the checkboxes of one kind, by subject. Raises `ValueError`."""
+    prefix = field_name(kind, "")
+    return {bytes.fromhex(name.removeprefix(prefix)).decode(): value for name, value in form.items() if name.startswith(prefix)}
+
+
+def despite_fields(step_names: Iterable[str], *, are_required: bool) -> Markup:
+    """Ask her to vouch for each step that followed a failure."""
+    boxes = (
+        el("label.tick", el("input", type="checkbox", name=field_name("despite", name), required=are_required), el("code", name))
+        for name in step_names
+    )
+    warning = (
+        "A retry continues as if these steps had not happened. An alert is harmless. A step that undid work, such as a refund or "
+        "an unlock, is not: the retry would count on that work. Retry from the start instead."
+    )
+    return el("fieldset", el("legend", "Tick each step that did no harm"), *boxes, el("p.warning", warning))
 
 
 def digest(*parts: object) -> str:
@@ -52,4 +78,16 @@ async def existing_fork(client: Client, one: WorkflowMetadata, earlier_fork_id: 
     with suppress(DurableError, TimeoutError):
         async with asyncio.timeout(LOOK_S):
             return (await client.handle(fork_id(one, earlier_fork_id)).metadata()).workflow_id
+    return None
+
+
+async def fork_in_line(client: Client, one: WorkflowMetadata) -> str | None:
+    """Return a fork of this failure, or of a failed ancestor, through which a bulk retry would reach it."""
+    seen_ids = set[str]()  # ids that were used again can form a circle
+    with suppress(DurableError):  # an ancestor was purged, or does not answer
+        while one.status in FAILURES and one.workflow_id not in seen_ids:
+            if (forked_id := await existing_fork(client, one)) or one.parent is None:
+                return forked_id
+            seen_ids.add(one.workflow_id)
+            one = await client.handle(one.parent).metadata()
     return None

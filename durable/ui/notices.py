@@ -16,6 +16,7 @@ from durable.ui.markup import el
 _DONE = {
     "retry": "Retried.",
     "restart": "Started again.",
+    "roll-back": "The failed compensations run again.",
     "send": "The message was received.",
     "pause": "Paused.",
     "resume": "Resumed.",

@@ -73,9 +73,10 @@ def eventually(holds: Callable[[], object]) -> None:
 
 
 @contextmanager
-def served(app: Any) -> Iterator[str]:
-    """Serve an ASGI application on a free port of loopback, and yield its address."""
-    server = uvicorn.Server(uvicorn.Config(app, log_config=None, loop="asyncio", ws="none", timeout_graceful_shutdown=5))
+def served(app: Any, root_path: str = "") -> Iterator[str]:
+    """Serve an ASGI application on a free port of loopback, and yield its address. ``root_path`` is what a proxy strips."""
+    config = uvicorn.Config(app, root_path=root_path, log_config=None, loop="asyncio", ws="none", timeout_graceful_shutdown=5)
+    server = uvicorn.Server(config)
     with socket.create_server(("127.0.0.1", 0)) as listener:
         thread = threading.Thread(target=server.run, args=([listener],), daemon=True)
         thread.start()

@@ -12,6 +12,7 @@ from bs4 import BeautifulSoup
 import durable
 import durable.ui
 from durable import Context
+from durable.ui.forms import fork_id
 
 LEDGER: list[str] = []
 BANK = {"is_up": False}
@@ -63,6 +64,12 @@ async def fail(runtime: Any, *orders: str) -> None:
     BANK["is_up"] = True
 
 
+async def fork_as_release_13(runtime: Any, workflow_id: str) -> None:
+    """Fork a failure at its first step, as the button of that release did."""
+    handle = runtime.handle(workflow_id)
+    await handle.fork(0, fork_id(await handle.metadata()))
+
+
 async def _everybody(request: Any) -> bool:
     """It is async, because virtual time does not wait for a thread."""
     return True
@@ -97,12 +104,15 @@ class Tab:
         fields |= {each["name"]: (each.select_one("[selected]") or each.option)["value"] for each in form.select("select")}
         fields |= typed | ({button["name"]: button["value"]} if button.has_attr("name") else {})
         if form.get("method") == "post":
-            return {"url": form["action"], "method": "POST", "data": fields}
+            return {"url": form.get("action", self.answer.url), "method": "POST", "data": fields}
         return {"url": self.answer.url.path, "params": fields}
 
     def tick_all(self) -> None:
         for box in self.page.select("tbody input[type=checkbox]"):
             box["checked"] = ""
+
+    def tick(self, words: str) -> None:
+        self.find("label", words).input.attrs.update(checked="", value="on")
 
     def text(self, selector: str = "main") -> str:
         return " ".join(" ".join(each.get_text(" ") for each in self.page.select(selector)).split())

@@ -3,10 +3,11 @@
 import asyncio
 from contextlib import suppress
 from decimal import Decimal
+from unittest.mock import Mock
 
 import pytest
 from support.memory_nodes import in_virtual_time, own_schedules
-from support.ui_tabs import BANK, LEDGER, Tab, bill, charge, fail, loan, long_error, note
+from support.ui_tabs import BANK, LEDGER, Tab, bill, charge, fail, fork_as_release_13, loan, long_error, note
 
 import durable
 from durable import Context, Status
@@ -65,6 +66,11 @@ async def saga_order(ctx: Context) -> None:
     async with ctx.saga() as saga:
         await saga.call(note, "charge", undo=refund)
         await ctx.receive("address")
+
+
+@durable.workflow("actions-completes")
+async def completes(ctx: Context) -> None:
+    await ctx.call(note, "charge")
 
 
 async def page_of(runtime, workflow_id: str = "order") -> Tab:
@@ -186,7 +192,7 @@ async def test_resent_restart_charges_once() -> None:
 @in_virtual_time
 async def test_second_fork_has_to_be_confirmed() -> None:
     async with durable.open("memory:") as runtime:
-        await runtime.submit(no_stock, workflow_id="order")
+        await runtime.submit(completes, workflow_id="order")
         first, second = await page_of(runtime), await page_of(runtime)
         await twice(first, first.filled("Fork"))
         assert "forked already" in (await second.press("Fork")).said
@@ -200,7 +206,7 @@ async def test_second_fork_has_to_be_confirmed() -> None:
 async def test_forked_order_is_not_retried_unasked(way: str) -> None:
     async with durable.open("memory:") as runtime:
         await fail(runtime, "order")
-        await (await page_of(runtime)).press("Fork")
+        await fork_as_release_13(runtime, "order")
         tab = await page_of(runtime)
         if way == "its page":
             await tab.press("Retry$")
@@ -209,7 +215,7 @@ async def test_forked_order_is_not_retried_unasked(way: str) -> None:
             await tab.press("Retry selected")
         else:
             await tab.open("/retry")
-        assert "forked" in tab.said
+        assert "fork" in tab.said
         await asyncio.sleep(60)
         assert LEDGER == ["order"]
 
@@ -271,12 +277,13 @@ async def test_second_pause_has_nothing_to_do() -> None:
 
 
 @in_virtual_time
-async def test_no_retry_is_offered_after_a_refund_and_the_page_says_why() -> None:
+async def test_no_plain_retry_is_offered_after_a_refund_and_the_page_says_why() -> None:
     async with durable.open("memory:") as runtime:
         BANK["is_up"] = False
         await runtime.submit(refunds, workflow_id="order")
         tab = await page_of(runtime)
-        assert tab.text("#actions button") == "Retry from the start Delete"
+        assert tab.text("#actions button") == "Retry despite later steps Retry from the start Delete"
+        assert "such as a refund or an unlock, is not" in tab.text("#retry")
         assert "did more after the failure (actions-refund)" in tab.text(".why")
         assert LEDGER == ["refund"]
 
@@ -290,8 +297,18 @@ async def test_stopped_saga_offers_only_the_repairs_that_would_be_accepted(stop:
         await getattr(handle, stop)()
         tab = await page_of(runtime)
         assert tab.text("#actions button") == buttons
-        assert len(tab.page.select("form[action*='do/fork']")) == 1
-        assert (await tab.press("Fork")).is_green
+        assert not tab.page.select("form[action*='do/fork']")
+
+
+@in_virtual_time
+async def test_form_that_the_store_has_not_answered_can_be_sent_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with durable.open("memory:") as runtime:
+        await runtime.submit(loan, workflow_id="order")
+        tab = await page_of(runtime)
+        with monkeypatch.context() as patch:
+            patch.setattr(runtime, "handle", Mock(side_effect=durable.ClusterError("no node answers")))
+            assert "Nothing was done" in (await tab.press("Send", value="true")).said
+        assert (await tab.press("Send it again")).said == "The message was received."
 
 
 @in_virtual_time

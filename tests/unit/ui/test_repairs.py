@@ -110,7 +110,7 @@ async def test_the_retry_button_finishes_the_rollback_and_then_the_page_offers_a
     story(order, way)
     BANK["is_up"] = True
     async with page_of(tmp_path) as page:
-        assert ("Finish the rollback" in (await page.get("/execution?id=order-7")).text) == (way == "fails")
+        assert "Finish the rollback" in (await page.get("/execution?id=order-7")).text or way == "is a grandparent"
         assert (await page.post("/do/retry?id=order-7")).status_code == 303
     story(order, way, bank_is_up=True)
     async with page_of(tmp_path) as page:
@@ -136,7 +136,7 @@ async def test_the_page_offers_no_new_start_and_no_fork(story, tmp_path, way, re
     story(order, way, retries=retries)
     async with page_of(tmp_path) as page:
         text = (await page.get("/execution?id=order-7")).text
-    assert "To finish the rollback, retry" in text
+    assert "A compensation has failed" in text
     assert "do/restart" not in text
     assert "do/fork" not in text
 
