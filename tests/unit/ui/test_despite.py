@@ -122,3 +122,24 @@ async def test_child_of_a_forked_parent_is_left_out(way: str) -> None:
             await tab.press("Retry selected")
         assert "fork" in tab.said
         assert await runtime.handle("order").status() is Status.FAILED
+
+
+@durable.workflow("despite-late-parent")
+async def late_parent(ctx: durable.Context) -> None:
+    try:
+        await ctx.start(invoice, "", workflow_id="child")
+    finally:
+        await ctx.sleep(20)
+
+
+@in_virtual_time
+async def test_parent_that_a_retry_has_added_does_not_widen_the_span() -> None:
+    async with durable.open("memory:") as runtime:
+        await runtime.submit(late_parent, workflow_id="parent")
+        await asyncio.sleep(5)
+        tab = await Tab(runtime).open("/retry")
+        await runtime.submit(invoice, "", "unseen")
+        await end_outage()
+        (await tab.press("Retry 1")).tick("incidents-mark-failed")
+        await (await tab.press("Retry despite")).press("Retry 1")
+        assert await charged() == ["child"]

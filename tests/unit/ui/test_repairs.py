@@ -5,7 +5,8 @@ from contextlib import asynccontextmanager, suppress
 
 import httpx
 import pytest
-from support.memory_nodes import asynchronous
+from support import ui_incidents, ui_tabs
+from support.memory_nodes import asynchronous, in_virtual_time
 from support.ui_tabs import Tab
 
 import durable
@@ -110,7 +111,7 @@ async def test_the_retry_button_finishes_the_rollback_and_then_the_page_offers_a
     story(order, way)
     BANK["is_up"] = True
     async with page_of(tmp_path) as page:
-        assert "Finish the rollback" in (await page.get("/execution?id=order-7")).text or way == "is a grandparent"
+        assert "Finish the rollback" in (await page.get("/execution?id=order-7")).text
         assert (await page.post("/do/retry?id=order-7")).status_code == 303
     story(order, way, bank_is_up=True)
     async with page_of(tmp_path) as page:
@@ -159,3 +160,42 @@ async def test_retry_all_offers_a_button_for_the_detached_children_that_it_refus
         assert (await tab.press("Retry 3")).said.startswith("0 retried, 3 refused")
         await tab.press("Retry detached children")
         assert (await tab.press("Retry 3")).said == "Retried 3 executions."
+
+
+@pytest.fixture
+def ledger():
+    """The ledger of the shop in `ui_incidents`, whose bank is down."""
+    ui_tabs.BANK["is_up"] = False
+    ui_tabs.LEDGER.clear()
+    return ui_tabs.LEDGER
+
+
+@pytest.mark.parametrize("way", ["its page", "the failures"])
+@in_virtual_time
+async def test_failed_rollback_of_a_completed_order_is_finished(ledger, way):
+    async with durable.open("memory:") as runtime:
+        handle = await runtime.submit(ui_incidents.saga_order, "completes", "order")
+        await asyncio.sleep(60)
+        ui_tabs.BANK["is_up"] = True
+        if way == "its page":
+            await (await Tab(runtime).open("/execution?id=order")).press("Finish the rollback")
+        else:
+            await (await Tab(runtime).open("/retry")).press("Retry 1")
+        await asyncio.sleep(60)
+        assert ledger == ["charge", "refund"]
+        assert await handle.status() is durable.Status.COMPLETED
+
+
+@in_virtual_time
+async def test_stale_button_for_a_rollback_does_not_continue_a_cancelled_parent(ledger):
+    async with durable.open("memory:") as runtime:
+        handle = await runtime.submit(ui_incidents.saga_parent, "waits", "order")
+        await asyncio.sleep(60)
+        await handle.cancel()
+        await asyncio.sleep(60)
+        stale = await Tab(runtime).open("/execution?id=order")
+        ui_tabs.BANK["is_up"] = True
+        await runtime.handle("order-child").retry()
+        await asyncio.sleep(60)
+        assert "Nothing was done" in (await stale.press("Finish the rollback")).said
+        assert await handle.status() is durable.Status.CANCELLED
