@@ -7,6 +7,7 @@ the code that is here now gets any further than the run did.
 from __future__ import annotations
 
 import shlex
+import textwrap
 from bisect import bisect_left
 from collections.abc import Collection, Sequence
 from contextlib import closing
@@ -18,6 +19,9 @@ from durable.journal.entries import Command, Failure, Row, Start, Status, Status
 from durable.journal.reopening import Reopened
 from durable.workflows.replayer import replay_registered
 from durable.workflows.rollbacks import RunHistory, try_replay
+
+HEADLINE_CHARS_MAX = 200
+"""How much of an error a refusal quotes."""
 
 
 class RetryPlanner:
@@ -147,9 +151,10 @@ class RetryPlanner:
             if (receive_number := reopening.expired_receive(self._rows, error)) is not None:
                 return self._reopen(self._error, receive_number)
             raised_error = raised_error.__context__
+        headline = textwrap.shorten(failures.headline(outcome.error), HEADLINE_CHARS_MAX, placeholder=" …")
         restart = "If a step has returned something wrong, retry from the start, which does everything again."
         raise WorkflowError(
-            f"{self._workflow_id!r} would fail again at once, with {failures.headline(outcome.error)}. Nothing was changed. "
+            f"{self._workflow_id!r} would fail again at once, with {headline}. Nothing was changed. "
             f"If that is a bug, deploy the mended code first. {self._history.advice(restart)}"
         )
 
