@@ -21,6 +21,17 @@ async def track(ctx: Context, parcel: str) -> str:
     return await ctx.call(delivered, parcel)
 
 
+@durable.function(limit=durable.Limit(at_once=5))
+async def has_arrived(parcel: str) -> bool:
+    return parcel in PARCELS
+
+
+@durable.workflow
+async def track_politely(ctx: Context, parcel: str) -> None:
+    while not await ctx.call(has_arrived, parcel):
+        await ctx.sleep(600)
+
+
 @durable.workflow
 async def track_for(ctx: Context, seconds: float) -> str:
     try:

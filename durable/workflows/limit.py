@@ -48,8 +48,9 @@ class Limit:
       without running.
     - For ``per_second``, ``per_minute`` and ``per_hour``, a call counts at the moment when the function begins to run; with
       ``executor="process"``, when its process starts.
-    - The queue keeps its order across a restart, except among calls that were made within one millisecond. When a call raises
-      `TryAgain`, the other calls under its limit wait too; if the store is a folder, they no longer do after a crash.
+    - The queue keeps its order across a restart, except among calls that were made within one millisecond. A call that raises
+      `TryAgain` queues anew when its delay is over. The other calls of its function wait too; if the store is a folder, a crash
+      ends their wait.
     - An execution with a long journal stays in memory while it waits for a limit, and counts towards
       `NodeConfig.max_waiting_in_memory`. Beyond that number it is unloaded from memory, and replayed each time that its turn comes.
     - A queued execution accepts messages, and counts towards `NodeConfig.max_pending`. Until its first step has completed, its

@@ -4,6 +4,8 @@ A ticket is *waiting*, then *admitted*, then *running*, and may leave at any poi
 of a body, for example while the call waits for a thread. So an admitted ticket reserves a place in every window, and the window
 counts from the moment at which the body begins.
 
+A lane can be *closed* to one function, which has raised `TryAgain`. The tickets of other functions then pass those that must wait.
+
 >>> limiter = Limiter(at_once=None, windows=[(60, 1)])
 >>> limiter.ask(b"ann", "first"); limiter.ask(b"ann", "second")
 >>> limiter.admit(b"ann", now=0)
@@ -23,36 +25,42 @@ from math import inf
 from typing import Generic, NamedTuple, TypeVar
 
 T = TypeVar("T", bound=Hashable)
+EVERY_FUNCTION = ""
+"""Stands where no function is named, as in the rows of release 0.13. A lane that is closed to it admits no ticket."""
 
 
 class Lane(Generic[T]):
     """The tickets of one key."""
 
-    __slots__ = ("admitted", "closed_until", "held", "queue", "running", "start_times", "waiting")
+    __slots__ = ("admitted", "closed_until", "queues", "running", "start_times", "waiting")
 
     def __init__(self) -> None:
         self.waiting: set[T] = set()
         """The tickets of this key whose turn has not come. They move on to ``admitted``, and to ``running`` when a body begins."""
         self.admitted: set[T] = set()
         self.running: set[T] = set()
-        self.queue: list[tuple[tuple[float, ...], int, T, str]] = []
-        """A heap of the waiting tickets, by rank and arrival. A ticket that has left stays in it until it reaches the top."""
+        self.queues: dict[str, list[tuple[tuple[float, ...], int, T]]] = {}
+        """For each function, a heap of its waiting tickets, by rank and arrival. A ticket that has left stays in its heap until it
+        reaches the top. No heap is empty."""
         self.start_times: deque[float] = deque()
         """When bodies began within the longest window, oldest first."""
         self.closed_until: dict[str, float] = {}
-        """For each function that has raised `TryAgain`: no ticket of it is admitted before this time. "" stands for all."""
-        self.held: list[tuple[tuple[float, ...], int, T, str]] = []
-        """The entries that have reached the top of the queue while the lane was closed to their function."""
+        """For each function to which the lane is closed, the time before which none of its tickets is admitted."""
 
-    def reopen(self, now: float) -> None:
-        if min(self.closed_until.values()) <= now:
-            self.closed_until = {function: until for function, until in self.closed_until.items() if until > now}
-            while self.held:
-                heapq.heappush(self.queue, self.held.pop())
+    def reopens_at(self, function: str) -> float:
+        return max(self.closed_until.get(function, -inf), self.closed_until.get(EVERY_FUNCTION, -inf))
 
     @property
-    def open_to_all_at(self) -> float:
+    def reopens_to_all_at(self) -> float:
         return max(self.closed_until.values(), default=-inf)
+
+    def pop_first(self, now: float) -> T:
+        """Take the first ticket among those of the functions to which the lane is open. There must be one."""
+        _, function = min((queue[0], function) for function, queue in self.queues.items() if self.reopens_at(function) <= now)
+        _, _, ticket = heapq.heappop(self.queues[function])
+        if not self.queues[function]:
+            del self.queues[function]
+        return ticket
 
 
 class Blockage(NamedTuple):
@@ -86,11 +94,11 @@ class Limiter(Generic[T]):
         length_s, _ = max(self.windows)
         return length_s
 
-    def ask(self, key: bytes, ticket: T, rank: tuple[float, ...] = (), function: str = "") -> None:
+    def ask(self, key: bytes, ticket: T, rank: tuple[float, ...] = (), function: str = EVERY_FUNCTION) -> None:
         """Queue a new ticket. The lowest rank goes first."""
         lane = self.lanes[key]
         lane.waiting.add(ticket)
-        heapq.heappush(lane.queue, (rank, next(self._arrivals), ticket, function))
+        heapq.heappush(lane.queues.setdefault(function, []), (rank, next(self._arrivals), ticket))
 
     def mark_begun(self, key: bytes, ticket: T, now: float) -> None:
         lane = self.lanes[key]
@@ -104,7 +112,7 @@ class Limiter(Generic[T]):
         lane.admitted.discard(ticket)
         lane.running.discard(ticket)
 
-    def close(self, key: bytes, reopens_at: float, function: str = "") -> None:
+    def close(self, key: bytes, reopens_at: float, function: str) -> None:
         lane = self.lanes[key]
         lane.closed_until[function] = max(lane.closed_until.get(function, -inf), reopens_at)
 
@@ -115,12 +123,10 @@ class Limiter(Generic[T]):
         while lane.start_times and lane.start_times[0] + self.longest_window_s <= now:
             lane.start_times.popleft()
         if lane.closed_until:
-            lane.reopen(now)
-        while lane.waiting and lane.queue and self._opens_at(lane) <= now:
-            _, _, ticket, function = entry = heapq.heappop(lane.queue)
-            if lane.closed_until and (function in lane.closed_until or "" in lane.closed_until):
-                lane.held.append(entry)
-            elif ticket in lane.waiting:
+            lane.closed_until = {function: reopens_at for function, reopens_at in lane.closed_until.items() if reopens_at > now}
+        while lane.waiting and self._opens_at(lane) <= now:
+            ticket = lane.pop_first(now)
+            if ticket in lane.waiting:
                 lane.waiting.remove(ticket)
                 lane.admitted.add(ticket)
                 admitted_tickets.append(ticket)
@@ -137,7 +143,7 @@ class Limiter(Generic[T]):
         if lane is None or lane.admitted or lane.running:
             return inf
         windows_end_at = lane.start_times[-1] + self.longest_window_s if lane.start_times else -inf
-        return max(lane.open_to_all_at, windows_end_at)
+        return max(lane.reopens_to_all_at, windows_end_at)
 
     def is_blocked(self, key: bytes) -> bool:
         """Whether tickets wait in a lane, and can only be admitted when another leaves."""
@@ -155,7 +161,9 @@ class Limiter(Generic[T]):
     def _opens_at(self, lane: Lane[T]) -> float:
         if self.at_once is not None and len(lane.admitted) + len(lane.running) >= self.at_once:
             return inf
-        opens_at = self.closed_until if lane.queue else max(self.closed_until, min(lane.closed_until.values()))
+        opens_at = self.closed_until
+        if lane.closed_until:
+            opens_at = max(opens_at, min(map(lane.reopens_at, lane.queues)))
         for length_s, max_starts in self.windows:
             starts_left = max_starts - len(lane.admitted)
             if starts_left <= 0:

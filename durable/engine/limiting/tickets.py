@@ -32,6 +32,7 @@ from hashlib import blake2b
 
 import msgspec
 
+from durable.engine.limiting.limiter import EVERY_FUNCTION
 from durable.journal import keys
 from durable.journal.codec import RowType, pack
 from durable.journal.entries import Address, Envelope, EnvelopeKind
@@ -78,15 +79,15 @@ class Ticket(msgspec.Struct, array_like=True):
     may_begin: bool = True
     """False while the call has yet to pass further limits. The next requester then knows that it has not used up any rate."""
     hold_off_s: float = 0.0
-    """For how long the body has closed its lane, by raising `TryAgain`."""
+    """For how long the body has closed its lane to its function, by raising `TryAgain`."""
     arrival: int = 0
     """Set by the owner, like the two times below: its number among the limit's tickets, which decides between equal ranks."""
     began_ms: int = 0
     ended_ms: int = 0
     since_ms: int = 0
     """When the wait began, if that was before ``asked_ms``. Only operators need it."""
-    function: str = ""
-    """The name of the function, whose other calls a `TryAgain` holds back."""
+    function: str = EVERY_FUNCTION
+    """The name of the call's function. A ticket that release 0.13 has written has none."""
 
     @property
     def limit_id(self) -> str:

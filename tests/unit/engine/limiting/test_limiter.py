@@ -8,10 +8,15 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from durable.engine.limiting.limiter import Limiter
+from durable.engine.limiting.limiter import EVERY_FUNCTION, Limiter
 
 KEY = b"ann"
 EVENTS = st.tuples(st.sampled_from(["ask", "ask", "ask", "begin", "begin", "leave", "close", "wait"]), st.integers(0, 5))
+FUNCTIONS = "charge", "poll", EVERY_FUNCTION
+
+
+def function_of(ticket: int) -> str:
+    return FUNCTIONS[ticket % len(FUNCTIONS)]
 
 
 @settings(max_examples=150, derandomize=True, deadline=None, database=None)
@@ -29,24 +34,28 @@ def test_limiter_admits_a_ticket_exactly_when_there_is_room(
     admitted = list[int]()
     running = list[int]()
     begun = list[float]()
-    now = closed_until = 0.0
+    now = 0.0
+    closed_until = dict.fromkeys(FUNCTIONS, 0.0)
 
     def has_room() -> bool:
         within = all(len(admitted) + sum(at + length > now for at in begun) < most for length, most in windows)
-        return within and len(admitted) + len(running) < (at_once or inf) and now >= closed_until
+        return within and len(admitted) + len(running) < (at_once or inf)
+
+    def not_held_back() -> list[int]:
+        return [ticket for ticket in waiting if now >= max(closed_until[function_of(ticket)], closed_until[EVERY_FUNCTION])]
 
     def look() -> None:
         for ticket in limiter.admit(KEY, now):
             assert has_room()
-            assert ticket == min(waiting, key=waiting.__getitem__)
+            assert ticket == min(not_held_back(), key=waiting.__getitem__)
             del waiting[ticket]
             admitted.append(ticket)
 
     def happen(event: str, n: int, new: int = 0) -> None:
-        nonlocal now, closed_until
+        nonlocal now
         if event == "ask":
             waiting[new] = n
-            limiter.ask(KEY, new, (n,))
+            limiter.ask(KEY, new, (n,), function_of(new))
         elif event == "begin" and admitted:
             running.append(admitted.pop(n % len(admitted)))
             begun.append(now)
@@ -56,13 +65,13 @@ def test_limiter_admits_a_ticket_exactly_when_there_is_room(
             if waiting.pop(ticket, None) is None:
                 (running if ticket in running else admitted).remove(ticket)
         elif event == "close":
-            closed_until = max(closed_until, now + n)
-            limiter.close(KEY, now + n)
+            closed_until[function_of(new)] = max(closed_until[function_of(new)], now + n)
+            limiter.close(KEY, now + n, function_of(new))
         elif event == "wait":
             now += n
         if event != "wait" or limiter.next_check_at(KEY) <= now:
             look()
-        assert not (waiting and has_room())
+        assert not (not_held_back() and has_room())
 
     for new, (event, n) in enumerate(events):
         happen(event, n, new)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Callable
+from math import inf
 from random import Random
 from typing import Any
 
@@ -13,11 +14,14 @@ from support.memory_nodes import asynchronous, held, in_virtual_time, open_node,
 
 from durable import Context, Limit, NodeRuntime, RetryPolicy, TryAgain, WorkflowFailed, current_call, function, workflow
 from durable.errors import StoreError
+from durable.journal import keys
+from durable.journal.codec import pack
 from durable.prometheus import exposition
 from durable.storage import InMemoryStore
 
 PARKING = pytest.mark.parametrize("config", [{"park_after": 1e6}, {"park_after": 0.0}, {"max_waiting_in_memory": 0}], ids=str)
 ONCE = pytest.mark.parametrize("once", [False, True])
+KEPT = pytest.mark.parametrize("rate", [{}, {"per_hour": 1000}], ids=["in memory", "as tickets"])
 
 
 @workflow("limits-calls")
@@ -297,6 +301,61 @@ async def test_try_again_holds_back_the_calls_with_the_same_key_even_across_a_re
         await asyncio.sleep(5)
     assert await results(4, store) == [1] * 4
     assert sorted(zip(service.times, service.order, strict=True)) == [(0, 0), (0, 1), (0, 3), (30, 0), (30, 2)]
+
+
+def charge_under(limit: Limit) -> Any:
+    """Return a workflow that calls a second function under this limit, and returns when that function ran."""
+
+    @function("limits-charge", limit=limit)
+    async def charge() -> int:
+        return round(asyncio.get_running_loop().time())
+
+    @workflow("limits-checkout")
+    async def checkout(ctx: Context) -> int:
+        return await ctx.call(charge)
+
+    return checkout
+
+
+@KEPT
+@pytest.mark.parametrize("restarts", [False, True])
+@in_virtual_time
+async def test_try_again_holds_back_only_its_own_function(rate: dict[str, int], restarts: bool) -> None:
+    limit = Limit("limits-bank", at_once=1, **rate)
+    service = Service(0, {1: TryAgain(600)}, limit=limit)
+    checkout = charge_under(limit)
+    store = InMemoryStore.open()
+    node = await open_node(store)
+    await submit(node, 2)
+    await asyncio.sleep(5)
+    if restarts:
+        await node.close()
+        node = await open_node(store)
+    async with node:
+        assert await (await node.submit(checkout)) == 5
+        await asyncio.gather(*await submit(node, 2))
+    assert [round(began_at) for began_at in service.times] == [0, 600, 600]
+
+
+@KEPT
+@in_virtual_time
+async def test_a_poll_that_is_never_ready_does_not_take_every_opening(rate: dict[str, int]) -> None:
+    service = Service(0, {n: TryAgain(60) for n in range(99)}, limit=Limit(at_once=1, **rate))
+    async with await open_node() as node:
+        await submit(node, 3)
+        await asyncio.sleep(330)
+    assert service.order == [0, 1, 2, 0, 1, 2]
+
+
+@in_virtual_time
+async def test_a_lane_that_release_0_13_has_closed_is_closed_to_every_function() -> None:
+    checkout = charge_under(Limit("limits-bank", at_once=1))
+    store = InMemoryStore.open()
+    async with await open_node(store) as node:
+        reopens_at = node._engine.clock.now_ms() / 1000 + 30
+    store.write([(keys.LIMIT + b"limits-bank", pack([-inf, {b"": [reopens_at, []]}]))])
+    async with await open_node(store) as node:
+        assert await (await node.submit(checkout)) == 30
 
 
 @in_virtual_time
