@@ -61,12 +61,13 @@ class CrashReport(msgspec.Struct, frozen=True, kw_only=True):
     steps: tuple[StepLine, ...]
     """A `StepLine` for each step of the workflow and its children, which says how often the step ran."""
     problems: tuple[str, ...]
-    """A sentence for each run that ended differently because of a crash, and for each broken invariant. Empty if the test has
-    passed."""
+    """A sentence for each run that ended differently because of a crash, for each broken invariant, and for each execution that
+    died of a programming error. Empty if the test has passed."""
 
     @property
     def ok(self) -> bool:
-        """Whether the test has passed: every run with a crash ended like the run without one, and no invariant was broken."""
+        """Whether the test has passed: every run with a crash ended like the run without one, and there are no other
+        `problems`."""
         return not self.problems
 
     def check(self) -> CrashReport:
