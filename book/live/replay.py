@@ -18,7 +18,7 @@ CHANGES = {  # what the button says, its key, and what to say when the order goe
     ),
     "swap": ("Swap two steps", "s", ""),
     "name": ("Rename a step", "n", ""),
-    "wait": ("Wait a week longer", "w", ""),
+    "wait": ("Wait a week longer", "w", "A recorded timer keeps its deadline. Only new orders wait longer."),
     "ship": ("Ship by express", "e", "The journal ends at the wait. What comes after it has not happened yet, so it may change."),
 }
 
@@ -80,8 +80,8 @@ class Replay(Figure):
             Goal(
                 "free",
                 "Find a change that needs no ctx.patched.",
-                "ship" in self.ended,
-                "Replay compares only what has happened.",
+                not self.ended.isdisjoint({"ship", "wait"}),
+                "Replay compares only what has happened, and ignores the length of a timer.",
             ),
         ]
 

@@ -88,25 +88,26 @@ def raise_if_recorded(machine: WorkflowMachine, operation_name: str) -> None:
     """Raise the refusal of this operation, if that is what the journal has next."""
     command = machine.cursor.peek()
     if command is not None and command.name == REFUSED + operation_name and (failure := refusal_in(command)) is not None:
-        machine.make_instant(EntryType.PATCH, command.name, command.input_json)
-        raise _rebuild(machine, command.name, failure)
+        raise _make_refusal(machine, command.name, command.input_json, failure)
 
 
 def _record(machine: WorkflowMachine, operation_name: str, error: Exception) -> Exception:
     """Record a refusal, and return the exception that a replay raises for it."""
     # Its own traceback has only the library's frames. That of its cause may lead into the author's validator.
     failure = replace(failures.record(error.with_traceback(None)), traceback="")
-    machine.make_instant(EntryType.PATCH, REFUSED + operation_name, msgspec.json.encode(failure))
-    return _rebuild(machine, REFUSED + operation_name, failure)
+    return _make_refusal(machine, REFUSED + operation_name, msgspec.json.encode(failure), failure)
 
 
-def _rebuild(machine: WorkflowMachine, entry_name: str, failure: Failure) -> Exception:
+def _make_refusal(machine: WorkflowMachine, entry_name: str, failure_json: bytes, failure: Failure) -> Exception:
+    """Make the command that stands for a refusal, and return its exception."""
+    sequence_number = machine.cursor.commands_made
+    machine.make_instant(EntryType.PATCH, entry_name, failure_json)
     try:
         error = failures.rebuild(failure)
     except ReplayError as problem:
         machine.divergence = problem
         raise Diverged from problem
-    failures.add_note(error, failures.origin_note(machine.cursor.commands_made - 1, EntryType.PATCH, entry_name))
+    failures.add_note(error, failures.origin_note(sequence_number, EntryType.PATCH, entry_name))
     return error
 
 

@@ -56,9 +56,8 @@ async def test_an_execution_leaves_its_version_when_it_continues_as_new():
         assert await handle.state() == {"version": 2}
 
 
-@pytest.mark.parametrize(("is_passed_on", "status"), [(False, "COMPLETED"), (True, "DIVERGED")])
 @in_virtual_time
-async def test_a_result_may_gain_a_field_unless_it_is_passed_on(is_passed_on, status):
+async def test_a_result_may_gain_a_field_even_if_it_is_passed_on():
     def deploy(*new_fields):
         receipt_class = make_dataclass("Receipt", [("cents", int), *new_fields])
 
@@ -67,13 +66,13 @@ async def test_a_result_may_gain_a_field_unless_it_is_passed_on(is_passed_on, st
             return receipt_class(4200)
 
         @durable.function
-        async def archive(receipt: receipt_class | None) -> None:
+        async def archive(receipt: receipt_class) -> None:
             pass
 
         @durable.workflow
         async def order(ctx: durable.Context) -> None:
             receipt = await ctx.call(charge)
-            await ctx.call(archive, receipt if is_passed_on else None)
+            await ctx.call(archive, receipt)
             await ctx.sleep(100)
 
         return order
@@ -85,7 +84,7 @@ async def test_a_result_may_gain_a_field_unless_it_is_passed_on(is_passed_on, st
     deploy(("notes", list[str], field(default_factory=list)))
     async with await open_node(store) as runtime:
         await asyncio.sleep(100)
-        assert await status_of(runtime.handle("order-7")) == status
+        assert await status_of(runtime.handle("order-7")) == "COMPLETED"
 
 
 @in_virtual_time
@@ -94,7 +93,9 @@ async def test_a_divergence_holds_up_only_the_executions_that_wait_for_it():
 
     @durable.workflow
     async def parcel(ctx: durable.Context) -> None:
-        await ctx.sleep(200 if is_deployed else 100)
+        if is_deployed:
+            ctx.state["is_insured"] = True
+        await ctx.sleep(100)
 
     @durable.workflow
     async def basket(ctx: durable.Context) -> None:

@@ -15,7 +15,7 @@ from bookstitch.stage import Stage
 
 REPLAY = "replay.Replay"
 TRAILS = {"break": "0add", "mend": "0patch", "free": "0ship"}  # for each goal, one way to reach it
-PARTS_AT = {"add": 2, "patch": None, "swap": 0, "name": 1, "wait": 2, "ship": None}  # entries, by change
+PARTS_AT = {"add": 2, "patch": None, "swap": 0, "name": 1, "wait": None, "ship": None}  # entries, by change
 
 
 @pytest.fixture(scope="module", autouse=True)

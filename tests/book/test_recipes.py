@@ -9,12 +9,10 @@ import shutil
 import subprocess
 import sys
 from contextlib import nullcontext, suppress
-from dataclasses import make_dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 
-import msgspec
 import pytest
 from support.memory_nodes import in_virtual_time, open_node
 
@@ -25,6 +23,7 @@ EXAMPLES = Path(__file__).parents[2] / "book/examples"
 LATER = datetime(2040, 1, 1, tzinfo=UTC)
 INPUTS = {
     "track": "parcel",
+    "track_politely": "parcel",
     "track_for": 60,
     "remind": LATER,
     "album": ["cat"] * 5,
@@ -315,47 +314,13 @@ def test_date_comes_back_without_a_hint_and_an_enum_only_with_one(own_registrati
     assert typed == "{'due': datetime.date(2030, 5, 17), 'plan': <Plan.PRO: 'pro'>}"
 
 
-def pydantic_order(fields):
-    return pytest.importorskip("pydantic").create_model("Order", **fields)
-
-
-def struct_order(fields):
-    return msgspec.defstruct("Order", [(name, *field) for name, field in fields.items()], omit_defaults=True)
-
-
-def dataclass_order(fields):
-    return make_dataclass("Order", [(name, *field) for name, field in fields.items()])
-
-
-@pytest.mark.parametrize(
-    ("make_class", "may_change", "status"),
-    [
-        (dataclass_order, False, "DIVERGED"),
-        (dataclass_order, True, "COMPLETED"),
-        (struct_order, False, "COMPLETED"),
-        (pydantic_order, False, "COMPLETED"),
-    ],
-)
 @in_virtual_time
-async def test_a_new_optional_field_does_what_the_page_on_values_says(own_registrations, make_class, may_change, status):
-    order_class = make_class({"cents": (int, 0)})
-
-    @durable.function("recipes-charge")
-    async def charge(order) -> None:
-        pass
-
-    @durable.workflow("recipes-pay")
-    async def pay(ctx: durable.Context) -> None:
-        with ctx.values_may_change() if may_change else nullcontext():
-            await ctx.call(charge, order_class(cents=4200))
-        await ctx.sleep(100)
-
+async def test_polls_under_a_limit_do_not_hold_each_other_back(patterns):
     async with await open_node() as node:
-        handle = await node.submit(pay)
-        await asyncio.sleep(50)
-        order_class = make_class({"cents": (int, 0), "gift": (bool, False)})
-        await asyncio.sleep(100)
-        assert (await handle.status()).name == status
+        handles = [await node.submit(patterns.track_politely, str(parcel)) for parcel in range(30)]
+        await asyncio.sleep(1)
+        patterns.PARCELS["29"] = "at the door"
+        await handles[29].result(timeout=600)
 
 
 DEPLOY_AND_ORDER = """

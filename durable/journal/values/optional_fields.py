@@ -1,21 +1,27 @@
-"""Lets a pydantic model gain or lose an optional field while journals hold it.
+"""Lets a record gain an optional field while journals hold it, and lets a pydantic model lose one too.
 
-Every field is written, so a new field changes the JSON. But a field that is noted as unset (`unset_fields`) holds only its default,
-and a release that lacks the field loses nothing by ignoring it.
+Every field is written, so a new field changes the JSON. But an *unset* field holds only its default, and a release that lacks the
+field loses nothing by ignoring it. A model's unset fields are noted in its JSON (`unset_fields`). Other records have no such note,
+so only the side that has the objects knows: a field counts as unset while it equals its default (`keys_at_default`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+import dataclasses
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from itertools import chain, combinations, islice, repeat
 from typing import Any
 
 import msgspec
 
-from durable.journal.values import marks
+from durable.journal.values import built_ins, marks, round_trips
+from durable.journal.values.type_introspection import fields
 
 GUESSES_MAX = 64
 """How many sets of fields `earlier_forms` leaves out in turn."""
+Defaults = Mapping[bytes, frozenset[str]]
+"""The `keys_at_default` of each record in a value, under that record's stored JSON without notes."""
 
 
 class _Object(dict[str, Any]):
@@ -24,17 +30,54 @@ class _Object(dict[str, Any]):
     unset_keys: frozenset[str] = frozenset()
 
 
-def are_same_but_for_unset(data: bytes, other_data: bytes, *, compare_set_fields: bool = False) -> bool:
+class _Array(list[Any]):
+    """A JSON array that knows which of its items are unset fields, as in a `NamedTuple`. The key of an item is its index."""
+
+    unset_keys: frozenset[str] = frozenset()
+
+
+def keys_at_default(record: Any) -> frozenset[str]:
+    """Return the keys in JSON of the fields that equal their defaults, for a dataclass, a Struct, attrs or a `NamedTuple`."""
+    record_class = type(record)
+    struct_config = getattr(record_class, "__struct_config__", None)
+    is_array = isinstance(record, tuple) or (struct_config is not None and struct_config.array_like)
+    first_index = int(struct_config is not None and struct_config.tag is not None)
+    keys = set()
+    for index, field in enumerate(fields(record_class) or (), first_index):
+        with suppress(Exception):  # the field may have no default, and a factory or ``==`` runs the author's code
+            if round_trips.difference(getattr(record, field.name), _default_of(record_class, field.name)) is None:
+                keys.add(str(index) if is_array else field.key)
+    return frozenset(keys)
+
+
+def _default_of(record_class: Any, name: str) -> Any:
+    """Return the default of a field, or else the object by which its library says that it has none."""
+    if issubclass(record_class, tuple):
+        return record_class._field_defaults.get(name, dataclasses.MISSING)
+    if dataclasses.is_dataclass(record_class):
+        field = record_class.__dataclass_fields__[name]
+        return field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
+    if issubclass(record_class, msgspec.Struct):
+        info = next(info for info in msgspec.structs.fields(record_class) if info.name == name)
+        return info.default if info.default_factory is msgspec.NODEFAULT else info.default_factory()
+    default = getattr(record_class.__attrs_attrs__, name).default
+    return default.factory() if hasattr(default, "takes_self") else default
+
+
+def are_same_but_for_unset(
+    data: bytes, other_data: bytes, defaults: Defaults | None = None, *, compare_set_fields: bool = False
+) -> bool:
     """Whether two stored values differ only in fields that one of them lacks, and the other has not set.
 
-    With ``compare_set_fields``, a field that both have must also be set in both, or in neither.
+    ``defaults`` describes ``other_data``. With ``compare_set_fields``, a field that both have must also be set in both, or in
+    neither.
     """
-    return _are_same(_parse(marks.to_loaded(data)), _parse(marks.to_loaded(other_data)), compare_set_fields)
+    return _are_same(_parse(data), _parse(other_data, defaults), compare_set_fields)
 
 
-def earlier_forms(data: bytes) -> Iterator[bytes]:
+def earlier_forms(data: bytes, defaults: Defaults | None = None) -> Iterator[bytes]:
     """Yield what a stored value may have been before some of its unset fields were added, with the fewest new fields first."""
-    value = _parse(marks.to_loaded(data))
+    value = _parse(data, defaults)
     unset_names = sorted(set(_unset_keys(value)))
     name_sets = chain.from_iterable(combinations(unset_names, count) for count in range(1, len(unset_names) + 1))
     for new_names in islice(name_sets, GUESSES_MAX):
@@ -54,14 +97,25 @@ def drop_forbidden(json_value: Any, unset_paths: Iterable[str], error: ValueErro
 _decode_outer_level = msgspec.json.Decoder(list[msgspec.Raw] | dict[str, msgspec.Raw]).decode
 
 
-def _parse(loaded_data: bytes) -> Any:
-    """Return JSON without its notes, as lists and `_Object`s. Texts and numbers stay `msgspec.Raw`, and keep their spelling."""
+def _parse(data: bytes, defaults: Defaults | None = None) -> Any:
+    """Return stored JSON without its notes, as `_Array`s and `_Object`s. Texts and numbers stay `msgspec.Raw`, and keep their
+    spelling."""
+    return _parse_loaded(marks.to_loaded(built_ins.without_marks(data)), defaults)
+
+
+def _parse_loaded(loaded_data: bytes, defaults: Defaults | None) -> Any:
     if not loaded_data.startswith((b"[", b"{")):
         return msgspec.Raw(loaded_data)
     parts = _decode_outer_level(loaded_data)
+    value: Any
     if isinstance(parts, list):
-        return [_parse(bytes(part)) for part in parts]
-    value: Any = _Object({key: _parse(bytes(part)) for key, part in parts.items() if key not in marks.NOTE_KEYS})
+        value = _Array(_parse_loaded(bytes(part), defaults) for part in parts)
+    else:
+        value = _Object({key: _parse_loaded(bytes(part), defaults) for key, part in parts.items() if key not in marks.NOTE_KEYS})
+    if defaults:
+        value.unset_keys = defaults.get(marks.without_notes(marks.to_stored(loaded_data)), frozenset())
+    if isinstance(parts, list):
+        return value
     for key in parts:
         if key.endswith(".of") and key.removesuffix(".of") in marks.NOTE_KEYS:  # the object only wraps a value for a note
             value = value[key]
@@ -113,22 +167,24 @@ def _are_same(value: Any, other_value: Any, compare_set_fields: bool) -> bool:
         if compare_set_fields and (value.unset_keys ^ other_value.unset_keys).intersection(keys):
             return False
         return keys == other_keys and all(_are_same(value[key], other_value[key], compare_set_fields) for key in keys)
-    if isinstance(value, list) and isinstance(other_value, list):
-        return len(value) == len(other_value) and all(map(_are_same, value, other_value, repeat(compare_set_fields)))
+    if isinstance(value, _Array) and isinstance(other_value, _Array):
+        new_keys = map(str, range(len(value), len(other_value)))
+        has_same_items = len(value) <= len(other_value) and other_value.unset_keys.issuperset(new_keys)
+        return has_same_items and all(map(_are_same, value, other_value, repeat(compare_set_fields)))
     return bool(value == other_value)
 
 
 def _unset_keys(value: Any) -> Iterator[str]:
-    if isinstance(value, _Object):
+    if isinstance(value, _Object | _Array):
         yield from value.unset_keys
-        value = list(value.values())
-    if isinstance(value, list):
-        for part in value:
+        for part in value.values() if isinstance(value, _Object) else value:
             yield from _unset_keys(part)
 
 
 def _without(value: Any, unset_names: Sequence[str]) -> Any:
-    if isinstance(value, _Object):
-        dropped_keys = value.unset_keys.intersection(unset_names)
-        return {key: _without(part, unset_names) for key, part in value.items() if key not in dropped_keys}
-    return [_without(part, unset_names) for part in value] if isinstance(value, list) else value
+    if not isinstance(value, _Object | _Array):
+        return value
+    dropped_keys = value.unset_keys.intersection(unset_names)
+    if isinstance(value, _Array):
+        return [_without(part, unset_names) for index, part in enumerate(value) if str(index) not in dropped_keys]
+    return {key: _without(part, unset_names) for key, part in value.items() if key not in dropped_keys}

@@ -42,8 +42,7 @@ def test_mismatch_error_names_both_source_lines_or_the_removed_step() -> None:
     assert cursor.match(EntryType.CALL, "charge", b"[7]", "shop.py:10")
     with pytest.raises(NonDeterminismError, match=r"(?s)entry 1.*shop\.py:10.*shop\.py:99"):
         cursor.match(EntryType.CALL, "charge", b"[9]", lambda: "shop.py:99")
-    with pytest.raises(NonDeterminismError, match="nothing, before the workflow returned"):
-        cursor.expect_made(2, "the workflow returned")
+    assert "nothing, before the workflow returned" in str(cursor.missing_error("the workflow returned"))
     assert cursor.has_unmade_commands
     assert cursor.peek() is CALL
 
