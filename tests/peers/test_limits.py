@@ -10,7 +10,7 @@ from collections import Counter
 import pytest
 from support.deployments import PATIENCE_S, Deployment, until
 
-from durable import Context, Limit, Status, WorkflowCancelled, function, workflow
+from durable import Context, Limit, Status, TryAgain, WorkflowCancelled, function, workflow
 
 
 class Counted:
@@ -118,3 +118,29 @@ def test_a_sleeping_execution_keeps_its_place_across_a_restart_of_everything(dep
     first.send("leave", None)
     second.result(PATIENCE_S)
     assert first.status() is Status.COMPLETED
+
+
+def test_try_again_holds_back_its_own_function_and_no_other(store: Deployment) -> None:
+    name = "peers-polled"
+    limit = Limit(name, at_once=1)
+    polls = []
+
+    @function(f"{name}-poll", limit=limit)
+    async def poll() -> None:
+        polls.append("not ready")
+        raise TryAgain(3600)
+
+    @function(f"{name}-charge", limit=limit)
+    async def charge() -> None:
+        pass
+
+    @workflow(name)
+    async def flow(ctx: Context, step: str) -> None:
+        await ctx.call(f"{name}-{step}")
+
+    watchers = [store.client.submit(name, "poll") for _ in range(3)]
+    until(lambda: polls and waiting(store, name) == 2)
+    store.client.submit(name, "charge").result(PATIENCE_S)
+    assert polls == ["not ready"]
+    for watcher in watchers:
+        watcher.cancel()

@@ -56,9 +56,13 @@ class Lane(Generic[T]):
 
     def pop_first(self, now: float) -> T:
         """Take the first ticket among those of the functions to which the lane is open. There must be one."""
-        _, function = min((queue[0], function) for function, queue in self.queues.items() if self.reopens_at(function) <= now)
-        _, _, ticket = heapq.heappop(self.queues[function])
-        if not self.queues[function]:
+        if len(self.queues) == 1:  # the usual case; the search would cost each limited step 2%
+            [function] = self.queues
+        else:
+            _, function = min((queue[0], name) for name, queue in self.queues.items() if self.reopens_at(name) <= now)
+        queue = self.queues[function]
+        _, _, ticket = heapq.heappop(queue)
+        if not queue:
             del self.queues[function]
         return ticket
 
