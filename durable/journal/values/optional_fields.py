@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 
 from durable.journal.values import built_ins, marks, round_trips
-from durable.journal.values.type_introspection import fields
+from durable.journal.values.type_introspection import cached_per_type, fields
 
 GUESSES_MAX = 64
 """How many sets of fields `earlier_forms` leaves out in turn."""
@@ -58,10 +58,15 @@ def _default_of(record_class: Any, name: str) -> Any:
         field = record_class.__dataclass_fields__[name]
         return field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
     if issubclass(record_class, msgspec.Struct):
-        info = next(info for info in msgspec.structs.fields(record_class) if info.name == name)
+        info = _struct_fields(record_class)[name]
         return info.default if info.default_factory is msgspec.NODEFAULT else info.default_factory()
     default = getattr(record_class.__attrs_attrs__, name).default
     return default.factory() if hasattr(default, "takes_self") else default
+
+
+@cached_per_type
+def _struct_fields(struct_class: Any) -> dict[str, msgspec.structs.FieldInfo]:
+    return {info.name: info for info in msgspec.structs.fields(struct_class)}
 
 
 def are_same_but_for_unset(

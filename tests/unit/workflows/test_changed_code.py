@@ -219,6 +219,7 @@ def dataclass(defaults, **options):
 RECORDS = {
     "dataclass": dataclass,
     "slots": partial(dataclass, slots=True),
+    "pydantic dataclass": lambda defaults: pydantic.dataclasses.dataclass(dataclass(defaults)),
     "Struct": struct,
     "renamed": partial(struct, rename="camel"),
     "omit_defaults": partial(struct, omit_defaults=True),
