@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from durable.errors import DurableError, OutcomeUnknown, SagaRollbackFailed, WorkflowError, WorkflowNotFound
 from durable.journal.entries import Status, WorkflowMetadata
 from durable.journal.failures import is_unstarted_child
+from durable.workflows.registry import ROLLBACK_WORKFLOW
 
 if TYPE_CHECKING:
     from durable.client.base import Client
@@ -39,7 +40,8 @@ class Matches:
 
     def add(self, execution: WorkflowMetadata) -> None:
         self.by_id[execution.workflow_id] = replace(execution, input_json="null", error=None, retrying=None)
-        if execution.error is not None and execution.error.qualname == SagaRollbackFailed.__qualname__:
+        is_record = execution.workflow == ROLLBACK_WORKFLOW
+        if execution.error is not None and execution.error.qualname == SagaRollbackFailed.__qualname__ and not is_record:
             self.failed_rollback_ids.add(execution.workflow_id)
         if is_unstarted_child(execution.error):
             self.unstarted_ids.add(execution.workflow_id)

@@ -11,11 +11,14 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any
 
+from msgspec.structs import replace
+
 from durable.client.arguments import checked_labels, checked_statuses
 from durable.client.bulk import Matches, in_waves
 from durable.client.listing import Cancelled
+from durable.client.requests import Search
 from durable.errors import WorkflowError
-from durable.journal.entries import Status
+from durable.journal.entries import Status, WorkflowMetadata
 from durable.workflows.registry import SCHEDULE_WORKFLOW
 
 if TYPE_CHECKING:
@@ -38,8 +41,14 @@ async def find_cancellable(client: Client, status: Status | str | None = None, *
         raise ValueError("a filter is empty, and so would match every execution. Nothing was cancelled.")
     if any(wanted.finished for wanted in checked_statuses(status) or ()):
         raise ValueError(f"status is {status!r:.80}; only unfinished executions can be cancelled")
+    by_text = Search(None, None, None, filters.get("text"), 0, None, 0)
+
+    def is_meant(execution: WorkflowMetadata) -> bool:
+        """A customer's name may also occur in an error that everybody is retrying."""
+        return status == "retrying" or execution.retrying is None or by_text.matches(replace(execution, retrying=None))
+
     matches = Matches()
-    await matches.search(client, status or "open", **filters)
+    await matches.search(client, status or "open", is_meant, **filters)
     if status is None:  # a diverged execution is not "open", but it continues after the next deploy
         await matches.search(client, Status.DIVERGED, **filters)
     return matches

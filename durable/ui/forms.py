@@ -50,8 +50,8 @@ def despite_fields(step_names: Iterable[str], *, are_required: bool) -> Markup:
         for name in step_names
     )
     warning = (
-        "A retry continues as if these steps had not happened. An alert is harmless. A step that undid work, such as a refund or "
-        "an unlock, is not: the retry would count on that work. Retry from the start instead."
+        "These steps are not taken back, and may run again. An alert is harmless, and so is an unlock, if the failed step can do "
+        "without the lock. A payment or a refund is not."
     )
     return el("fieldset", el("legend", "Tick each step that did no harm"), *boxes, el("p.warning", warning))
 

@@ -8,15 +8,15 @@ from __future__ import annotations
 
 import shlex
 import textwrap
-from bisect import bisect_left
 from collections.abc import Collection, Sequence
 from contextlib import closing
 from functools import cached_property
 
 from durable.errors import NonDeterminismError, NotRegistered, ReplayError, WorkflowError
 from durable.journal import failures, reopening
-from durable.journal.entries import Command, Failure, Row, Start, Status, StatusRow, Verdict
+from durable.journal.entries import EntryType, Failure, Row, Start, Status, StatusRow, Verdict
 from durable.journal.reopening import Reopened
+from durable.workflows.registry import REGISTRY
 from durable.workflows.replayer import replay_registered
 from durable.workflows.rollbacks import RunHistory, try_replay
 
@@ -43,6 +43,8 @@ class RetryPlanner:
         self._despite = despite
         self._value_bytes_max = value_bytes_max
         self._error = None if was_cancelled else status_row.error
+        self._expired_channels: list[str] = []
+        """The channel whose ``receive`` has expired, if the code still fails because of that."""
 
     @cached_property
     def _history(self) -> RunHistory:
@@ -61,38 +63,61 @@ class RetryPlanner:
         plan = self._reopen(self._error)
         if plan.cut_row_number == len(self._rows) and self._history.failed_compensations:
             return self._finish_rollback()
-        if not plan.later_steps and self._needs_replay():
+        if not plan.later_steps and self._has_raised_by_itself():
             plan = self._try_in_replay(plan)
         if not plan.later_steps:
             return plan
-        has_saga_work = self._history.has_saga_work(plan.first_passed_over)
+        has_saga_work = self._history.has_saga_work(plan.later_steps)
         if (has_saga_work or self._unnamed_steps(plan)) and self._history.has_unfinished_rollback:
             return self._finish_rollback()
         if has_saga_work:
-            raise WorkflowError(f"{self._describe_later_steps(plan.later_steps)} {self._history.advice()}")
+            raise WorkflowError(f"{self._describe_later_steps(plan.later_names)} {self._history.advice()}")
         return plan
+
+    def names_needed(self, plan: Reopened) -> list[str]:
+        """Return what ``despite`` has to name for this plan."""
+        return [*self._expired_channels, *plan.later_names]
 
     def refusal_of(self, plan: Reopened, *, force: bool) -> str:
         """Say what the operator has yet to vouch for. Return "" if the plan may be carried out."""
-        if unnamed_steps := self._unnamed_steps(plan):
-            flags = " ".join(f"--despite {shlex.quote(name)}" for name in plan.later_steps)
-            restart = "If it has undone the earlier steps, as a refund does, retry from the start, which does everything again."
+        if self._unnamed_steps(plan):
+            return self._advise_despite(plan)
+        if force:
+            return ""
+        calls = (command.name for command in plan.later_steps.values() if command.entry_type is EntryType.CALL)
+        if once_name := next((name for name in calls if name in REGISTRY.functions and REGISTRY.functions[name].once), ""):
             return (
-                f"{self._describe_later_steps(unnamed_steps)} If that work did no harm, such as an alert, retry with "
-                f"despite={plan.later_steps!r}, or {flags}. {self._history.advice(restart)}"
+                f"a retry of {self._workflow_id!r} would pass over {once_name}, which is declared once=True, and might call it "
+                f"again. Nothing was changed. If that does no harm, add force=True, or --force."
             )
-        return "" if force else reopening.refusal_to_repeat(self._workflow_id, plan.failed_calls)
+        return reopening.refusal_to_repeat(self._workflow_id, plan.failed_calls)
 
     def _unnamed_steps(self, plan: Reopened) -> list[str]:
-        return [name for name in plan.later_steps if name not in self._despite]
+        return [name for name in self.names_needed(plan) if name not in self._despite]
 
     def _describe_later_steps(self, names: list[str]) -> str:
         cause = "it was cancelled" if self._error is None else "the failure"
         steps = ", ".join(names)
         return f"{self._workflow_id!r} did more after {cause} ({steps}), and a retry would forget that. Nothing was changed."
 
-    def _reopen(self, error: Failure | None, first_dropped: int | None = None) -> Reopened:
-        return reopening.reopen(self._workflow_id, self._rows, error, self._despite, self._fits_code, first_dropped)
+    def _advise_despite(self, plan: Reopened) -> str:
+        names = self.names_needed(plan)
+        options = f"retry with despite={names!r}, or {' '.join(f'--despite {shlex.quote(name)}' for name in names)}."
+        if self._expired_channels:
+            others = " and if its later steps did no harm and may be repeated," if plan.later_steps else ""
+            return f"{self._workflow_id!r} gave up waiting for {names[0]!r}. Nothing was changed. To wait again,{others} {options}"
+        start = self._rows[0]
+        assert isinstance(start, Start)
+        has_code = REGISTRY.has(start.workflow, start.module, start.version)
+        doubt = "" if has_code else " Without its code, this list may hold steps of other branches, which a retry would keep."
+        restart = "If it has undone the earlier steps, as a refund does, retry from the start, which does everything again."
+        return (
+            f"{self._describe_later_steps(self._unnamed_steps(plan))}{doubt} If that work did no harm and may be repeated, such as "
+            f"an alert, {options} {self._history.advice(restart)}"
+        )
+
+    def _reopen(self, error: Failure | None) -> Reopened:
+        return reopening.reopen(self._workflow_id, self._rows, error, [*self._despite, *self._expired_channels], self._fits_code)
 
     def _fits_code(self, rows: Sequence[Row]) -> bool:
         machine = try_replay(self._workflow_id, rows, self._value_bytes_max)
@@ -115,41 +140,34 @@ class RetryPlanner:
             )
         return self._finish_rollback()
 
-    # --- if the rows point to no step
+    # --- an error of the workflow's own code
 
-    def _needs_replay(self) -> bool:
-        """Whether the workflow's own code has raised, or the operator names steps of a run that was stopped."""
+    def _has_raised_by_itself(self) -> bool:
         error = self._error
-        if error is None:
-            return bool(self._despite)
-        return error.verdict != Verdict.IMPOSED and not reopening.rows_of_culprits(self._rows, error)
+        return error is not None and error.verdict != Verdict.IMPOSED and not reopening.rows_of_culprits(self._rows, error)
 
     def _try_in_replay(self, plan: Reopened) -> Reopened:
-        """Run the code to see what it does now."""
+        """The stored error points to no step, so run the code to see what it does now."""
         rows = plan.rewrite(self._rows)
         assert isinstance(rows[0], Start)
         try:
             machine = replay_registered(rows[0], rows, self._workflow_id, 0, self._value_bytes_max)
-        except NonDeterminismError:  # the mended code no longer enters its `except` block
-            return self._reopen(self._error, self._first_misfit(rows))
-        except (NotRegistered, ReplayError):
-            if self._despite and self._error is not None:
-                raise WorkflowError(
-                    f"only the code of {self._workflow_id!r} can tell which steps followed its error. Nothing was changed. Start a "
-                    "process with the mended code, and retry then."
-                ) from None
-            return plan  # the execution will wait for its code
+        except NonDeterminismError as divergence:
+            raise WorkflowError(f"{self._workflow_id!r} was not retried, because it would diverge: {divergence}") from None
+        except (NotRegistered, ReplayError):  # the execution will wait for its code
+            return plan
         with closing(machine):
             outcome = machine.code_outcome
             if outcome is None or outcome.error is None or machine.commands:
                 return plan
             raised_error = machine.root_task.exception() if machine.root_task and machine.root_task.done() else None
-        while raised_error is not None:  # `raise … from None` hides a step's error from the traceback, but not from this chain
+        while raised_error is not None:  # `raise … from None` hides an error from the traceback, but not from this chain
             error = failures.record(raised_error)
             if reopening.rows_of_culprits(self._rows, error):
                 return self._reopen(error)
-            if (receive_number := reopening.expired_receive(self._rows, error)) is not None:
-                return self._reopen(self._error, receive_number)
+            if (channel := reopening.expired_channel(self._rows, error)) is not None:
+                self._expired_channels = [channel]
+                return self._reopen(error)
             raised_error = raised_error.__context__
         headline = textwrap.shorten(failures.headline(outcome.error), HEADLINE_CHARS_MAX, placeholder=" …")
         restart = "If a step has returned something wrong, retry from the start, which does everything again."
@@ -157,8 +175,3 @@ class RetryPlanner:
             f"{self._workflow_id!r} would fail again at once, with {headline}. Nothing was changed. "
             f"If that is a bug, deploy the mended code first. {self._history.advice(restart)}"
         )
-
-    def _first_misfit(self, rows: Sequence[Row]) -> int:
-        """Return the number of the first command that the code does not make."""
-        command_rows = [row_number for row_number, row in enumerate(rows) if type(row) is Command]
-        return bisect_left(command_rows, True, key=lambda row_number: not self._fits_code(rows[: row_number + 1]))

@@ -104,12 +104,12 @@ def test_divergence_is_logged_without_the_arguments(deploy, caplog):
     @durable.workflow("peers-sealed-changing")
     async def changing(ctx: durable.Context, card: str) -> None:
         await ctx.call(charge, f"{card} {next(suffixes)}")
-        raise ValueError
+        await ctx.receive("never")
 
     handle = deploy(durable.NodeConfig(keyring=KEYRING)).client.submit(changing, SECRET)
-    with pytest.raises(durable.WorkflowFailed):
-        handle.result(PATIENCE_S)
-    handle.retry()
+    wait_for(lambda: len(handle.journal()) == 2, "the receive")
+    handle.pause()
+    handle.resume()
     wait_for(lambda: "`durable show` says why" in caplog.text, "the divergence")
     assert SECRET in handle.metadata().error.message
     assert SECRET not in caplog.text

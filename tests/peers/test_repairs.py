@@ -45,7 +45,7 @@ def test_failed_rollbacks_are_listed_and_finished_however_their_runs_have_ended(
     SERVICES.broken.clear()
     SERVICES.requests.clear()
     cancelled.retry()
-    assert not client.retry(text="'sale' of the workflow").refused
+    assert not client.retry(text="'sale' of the workflow", detached=True).refused
     until(lambda: len(SERVICES.requests) == 9 and not failure_ids(client))
     assert SERVICES.requests == ["refund"] * 9
     assert cancelled.status() is Status.CANCELLED

@@ -52,6 +52,8 @@ class ManualRetry:
         )
         self._plan: Reopened | None = None
         """None for a retry from the start, and if nothing can continue the run."""
+        self._names_needed: list[str] = []
+        """What ``despite`` has to name for that plan."""
         self._writes: list[Write] = []
         """The rewritten journal. Empty if the retry is refused."""
         self._refusal: WorkflowError | None = None
@@ -94,7 +96,7 @@ class ManualRetry:
         # Siblings that were cancelled because of a failed child would only be cancelled again.
         failed_numbers = [n for n in needed_numbers if n in errors and errors[n].qualname != WorkflowCancelled.__qualname__]
         return OwnCheck(
-            Repairs(refusal, later_steps=plan.later_steps if plan is not None and refusal else []),
+            Repairs(refusal, later_steps=self._names_needed if refusal else []),
             rollback_ids=[child_ids[number] for number in child_ids if has_failed_rollback([errors.get(number)])],
             needed_ids=[child_ids[number] for number in failed_numbers or needed_numbers],
             stays_ended=self._was_cancelled or bool(refusal),
@@ -164,6 +166,7 @@ class ManualRetry:
             self._workflow_id, self._rows, status_row, request.despite, bytes_max, was_cancelled=self._was_cancelled
         )
         plan = self._plan = planner.plan()
+        self._names_needed = planner.names_needed(plan)
         if refusal := planner.refusal_of(plan, force=request.force):
             raise WorkflowError(refusal)
         new_rows = plan.rewrite(self._rows)

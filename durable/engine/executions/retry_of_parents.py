@@ -80,6 +80,8 @@ async def _ask_child(desk: Desk, parent_id: str | None, request: Retry) -> Repai
     try:
         child = await desk.ask(Metadata(child_id))
         if parent_id in (None, child.parent):
+            if parent_id is not None and child.status is Status.COMPLETED:  # it may have made up for a failed rollback
+                return Repairs()
             repairs = await desk.ask(RepairsOf(child_id, [], request))
             has_failed = child.status in (Status.FAILED, Status.CANCELLED)
             return repairs if has_failed or repairs.finishes_rollback else Repairs()  # the parent gets its new result

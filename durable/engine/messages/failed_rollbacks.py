@@ -35,7 +35,7 @@ def at_end_of_run(execution: Execution, machine: WorkflowMachine, outcome: Outco
     if is_unfinished and outcome.status is not Status.FAILED:
         error = SagaRollbackFailed(
             f"{execution.workflow_id!r} of the workflow {execution.workflow_name!r} has gone on after a compensation failed, so a "
-            "step still stands. Its journal has the error. Mend the cause; a retry then finishes the rollback."
+            "step still stands. Its journal has the error. Unless it has made up for that step, mend the cause, and retry it."
         )
         operations.post(execution, replace(envelope, name=ROLLBACK_WORKFLOW, error=failures.record(error), is_detached=True), batch)
     elif not is_unfinished and machine.start.reopened_compensations:

@@ -24,7 +24,7 @@ def differences(store: Path) -> list[str]:
 
     with durable.open(store) as runtime:
         runtime.handle("order-7").send("go")
-        found = {"order": runtime.handle("order-7").result(120), "retried": len(runtime.retry())}
+        found = {"order": runtime.handle("order-7").result(120), "retried": len(runtime.retry(detached=True))}
         deadline_s = time.monotonic() + 120
         while runtime.totals().failed and time.monotonic() < deadline_s:
             time.sleep(0.05)

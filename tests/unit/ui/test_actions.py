@@ -283,7 +283,7 @@ async def test_no_plain_retry_is_offered_after_a_refund_and_the_page_says_why() 
         await runtime.submit(refunds, workflow_id="order")
         tab = await page_of(runtime)
         assert tab.text("#actions button") == "Retry despite later steps Retry from the start Delete"
-        assert "such as a refund or an unlock, is not" in tab.text("#retry")
+        assert "A payment or a refund is not" in tab.text("#retry")
         assert "did more after the failure (actions-refund)" in tab.text(".why")
         assert LEDGER == ["refund"]
 

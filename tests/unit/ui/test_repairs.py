@@ -180,7 +180,10 @@ async def test_failed_rollback_of_a_completed_order_is_finished(ledger, way):
         if way == "its page":
             await (await Tab(runtime).open("/execution?id=order")).press("Finish the rollback")
         else:
-            await (await Tab(runtime).open("/retry")).press("Retry 1")
+            tab = await Tab(runtime).open("/retry")
+            for button in "Retry 1", "Retry detached children too", "Retry 1":
+                assert ledger == ["charge"]
+                await tab.press(button)
         await asyncio.sleep(60)
         assert ledger == ["charge", "refund"]
         assert await handle.status() is durable.Status.COMPLETED

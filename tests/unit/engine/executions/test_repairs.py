@@ -3,9 +3,10 @@
 import asyncio
 import itertools
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 
 import pytest
-from support.billing import ALERT, SERVICES, busy, family, invoice, sale, wary
+from support.billing import ALERT, SERVICES, busy, check_for_bug, family, invoice, sale, wary
 from support.memory_nodes import in_virtual_time
 
 import durable
@@ -126,10 +127,56 @@ async def test_branch_that_only_went_on_is_neither_named_nor_repeated():
     assert SERVICES.done() == ["charge", "pack", "alert"]
 
 
+@pytest.mark.parametrize("broken", ["charge", "code"])
+@in_virtual_time
+async def test_branch_that_went_on_between_two_later_steps_is_kept(broken):
+    @durable.workflow("repairs-interleaved")
+    async def interleaved(ctx: Context) -> None:
+        async def collect() -> None:
+            try:
+                await ctx.call("billing-charge")
+                check_for_bug()
+            except Exception:
+                await ctx.call(ALERT)
+                await ctx.sleep(20)
+                await ctx.call("billing-unlock")
+                raise
+
+        async def prepare() -> None:
+            await ctx.sleep(10)
+            await ctx.call("billing-pack")
+
+        await asyncio.gather(collect(), prepare())
+
+    async with after_outage(interleaved, broken=[broken]) as (runtime, handle):
+        assert (await repairs(runtime)).later_steps == [ALERT, "billing-unlock"]
+        await handle.retry(despite=[ALERT, "billing-unlock"])
+        await handle
+    assert SERVICES.done() == ["charge", "alert", "pack", "unlock"]
+
+
+@in_virtual_time
+async def test_step_with_once_is_passed_over_only_by_force():
+    @durable.function("repairs-return-deposit", once=True)
+    async def return_deposit() -> None: ...
+
+    @durable.workflow("repairs-rental")
+    async def rental(ctx: Context) -> None:
+        try:
+            await ctx.call("billing-charge")
+        finally:
+            await ctx.call(return_deposit)
+
+    async with after_outage(rental, broken=["charge"]) as (_, handle):
+        assert "once=True" in await refusal(handle, despite=return_deposit.name)
+        await handle.retry(despite=return_deposit.name, force=True)
+        await handle
+
+
 @in_virtual_time
 async def test_expired_receive_waits_again_only_if_its_channel_is_named():
     async with after_outage(invoice, "waits", broken=[]) as (_, handle):
-        assert "(approval)" in await refusal(handle, despite=ALERT)
+        assert f"despite=['approval', '{ALERT}']" in await refusal(handle, despite=ALERT)
         await handle.retry(despite=["approval", ALERT])
         await asyncio.sleep(59)
         await handle.send("approval", True)
@@ -210,7 +257,7 @@ async def test_retry_before_the_fix_is_refused():
 
 
 @in_virtual_time
-async def test_retry_that_no_code_could_check_is_repaired_after_it_has_diverged(monkeypatch):
+async def test_steps_after_an_error_of_its_own_code_are_named_even_without_that_code(monkeypatch):
     store = InMemoryStore.open()
     SERVICES.broken.add("code")
     async with await durable.NodeRuntime.make(durable.NodeStorage.make(store)) as node:
@@ -218,16 +265,26 @@ async def test_retry_that_no_code_could_check_is_repaired_after_it_has_diverged(
         await settle()
         with monkeypatch.context() as without_code:
             without_code.delitem(REGISTRY.workflows, invoice.name)
-            assert "Start a process with the mended code" in await refusal(handle, despite=ALERT)
-            await handle.retry()
+            assert f"({ALERT})" in await refusal(handle)
+            await handle.retry(despite=ALERT)
     SERVICES.broken.clear()
     async with await durable.NodeRuntime.make(durable.NodeStorage.make(store)) as node:
-        handle = node.handle("order")
-        assert await ending(handle) is Status.DIVERGED
-        await handle.terminate()
-        await handle.retry(despite=ALERT)
-        assert await handle == "shipped"
+        assert await node.handle("order") == "shipped"
     assert SERVICES.done() == ["charge", "alert", "ship"]
+
+
+@in_virtual_time
+async def test_fix_that_does_not_fit_the_journal_never_names_an_earlier_step():
+    @durable.workflow("repairs-hotfix")
+    async def hotfix(ctx: Context) -> None:
+        if "code" not in SERVICES.broken:
+            await ctx.call("billing-pack")
+        await ctx.call("billing-charge")
+        check_for_bug()
+
+    async with after_outage(hotfix, broken=["code"]) as (runtime, handle):
+        assert "would diverge" in await refusal(handle, despite="billing-charge")
+        assert (await repairs(runtime)).later_steps == []
 
 
 @pytest.mark.parametrize("children", [[("sale", "")], [("family", [("sale", "")])]], ids=["child", "grandchild"])
@@ -288,7 +345,9 @@ async def test_caught_failed_rollback_is_listed_until_a_retry_has_finished_it(th
     async with after_outage(sale, "goes on", broken=["ship", "refund"]) as (runtime, handle):
         [record_id] = await failure_ids(runtime)
         assert (await repairs(runtime, record_id)).finishes_rollback
-        retry = {"order": handle, "record": runtime.handle(record_id), "bulk": runtime}[through].retry
+        assert "has gone on" in str((await runtime.retry()).refused[record_id])
+        retries = {"order": handle.retry, "record": runtime.handle(record_id).retry, "bulk": partial(runtime.retry, detached=True)}
+        retry = retries[through]
         SERVICES.broken.add("refund")
         await retry()
         assert await failure_ids(runtime) == [record_id]
@@ -327,7 +386,7 @@ async def test_finished_rollback_never_changes_the_result():
 @in_virtual_time
 async def test_cancelled_order_whose_code_has_caught_the_failed_rollback_stays_cancelled():
     async with after_outage(sale, "swallows the cancel", broken=["refund"], stop="cancel") as (runtime, handle):
-        assert len(await runtime.retry()) == 1
+        assert len(await runtime.retry(detached=True)) == 1
         assert await failure_ids(runtime) == []
         assert await handle.status() is Status.CANCELLED
     assert SERVICES.requests == ["charge", "refund", "alert", "refund"]
@@ -346,6 +405,24 @@ async def test_cancelled_parent_stays_cancelled_while_the_rollback_of_its_child_
         assert await handle.metadata() == before
         assert "after it was cancelled (billing-refund)" in await refusal(handle)
     assert SERVICES.requests == ["charge", "refund", "refund"]
+
+
+# --- an outage while it lasts
+
+
+@in_virtual_time
+async def test_cancel_by_text_searches_the_error_that_is_being_retried_only_if_asked():
+    @durable.workflow("repairs-stubborn")
+    async def stubborn(ctx: Context, customer: str) -> None:
+        await ctx.call("billing-charge", retry=RetryPolicy())
+
+    SERVICES.broken.add("charge")
+    async with durable.open("memory:") as runtime:
+        for number, customer in enumerate(["The Answer Ltd", "Ada"]):
+            await runtime.submit(stubborn, customer, f"order-{number}")
+        await asyncio.sleep(30)
+        assert await runtime.cancel(workflow=stubborn.name, text="answer") == ["order-0"]
+        assert await runtime.cancel(workflow=stubborn.name, text="answer", status="retrying") == ["order-1"]
 
 
 # --- the retry policy
