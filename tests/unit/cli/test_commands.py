@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support import skip_marks
+from support import billing, skip_marks
 
 import durable
 from durable import Context, RetryPolicy
@@ -130,6 +130,13 @@ def test_show_prints_the_error_or_output_of_an_execution(store: str, capsys: pyt
     table = out_of(capsys, "show", "bad-1", "--store", store)
     assert "ValueError: no" in table
     assert json_of(capsys, "show", "good-1", "--store", store)["output_json"] == "7"
+
+
+def test_show_prints_the_error_of_a_failed_compensation(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    billing.SERVICES.__init__(broken={"ship", "refund"})
+    with durable.open(tmp_path / "shop.db") as runtime, pytest.raises(durable.WorkflowFailed):
+        runtime.submit(billing.sale, "", "order-7").result(60)
+    assert "no answer to refund" in out_of(capsys, "show", "order-7", "--store", str(tmp_path / "shop.db"))
 
 
 def test_journal_shows_the_operations_with_attempts_and_errors(store: str, capsys: pytest.CaptureFixture[str]) -> None:

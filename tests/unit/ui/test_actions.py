@@ -177,7 +177,7 @@ async def test_stale_retry_does_not_revive_a_terminated_order_and_a_fresh_page_a
         await runtime.handle("order").retry()
         await runtime.handle("order").terminate("fraud")
         assert "is cancelled now" in (await stale.press("Retry$")).said
-        assert "has terminated" in (await page_of(runtime)).text("details#retry")
+        assert "was terminated" in (await page_of(runtime)).text("details#retry")
 
 
 @in_virtual_time
