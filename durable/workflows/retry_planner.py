@@ -158,7 +158,7 @@ class RetryPlanner:
             return plan
         with closing(machine):
             outcome = machine.code_outcome
-            if outcome is None or outcome.error is None or machine.commands:
+            if outcome is None or outcome.error is None:
                 return plan
             raised_error = machine.root_task.exception() if machine.root_task and machine.root_task.done() else None
         while raised_error is not None:  # `raise … from None` hides an error from the traceback, but not from this chain
