@@ -105,10 +105,12 @@ async def sale(ctx: Context, way: str = "") -> str:
 async def family(ctx: Context, children: list) -> list:
     """Each child is a workflow's name and its input."""
     started = [ctx.start(f"billing-{name}", way, f"{ctx.workflow_id}/{number}") for number, (name, way) in enumerate(children)]
+    ended = []
+    for child in started:
+        child.add_done_callback(ended.append)
     results = await asyncio.gather(*started, return_exceptions=True)
-    for result in results:
-        if isinstance(result, Exception):
-            raise result
+    for child in ended:  # the first failure is raised, so that a retry reopens all of them
+        await child
     return results
 
 

@@ -194,12 +194,12 @@ def test_replay_exits_0_when_all_is_as_recorded_and_1_on_drift(tmp_path: Path) -
         assert same.returncode == 0
         assert same.stderr == ""
         assert "o-1: 2 operations, COMPLETED" in same.stdout
-    (tmp_path / "app.py").write_text(APP.format(seconds=0.02))
+    (tmp_path / "app.py").write_text(APP.format(seconds=0.01).replace("double, n", "double, 0"))
     drifted = replayed(tmp_path, "app:order", journal.name)
     assert drifted.returncode == 1
     assert "DRIFT" in drifted.stdout
-    assert "recorded:  SLEEP delay_ms 10 at app.py" in drifted.stderr
-    assert "attempted: SLEEP delay_ms 20 at app.py" in drifted.stderr
+    assert "recorded:  CALL double" in drifted.stderr
+    assert "attempted: CALL double [0] at app.py" in drifted.stderr
     as_json = json.loads(replayed(tmp_path, "app:order", journal.name, "--json").stdout)
     assert [(one["file"], one["result"]) for one in as_json] == [("o-1.jsonl", "DRIFT")]
 
