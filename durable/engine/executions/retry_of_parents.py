@@ -22,7 +22,7 @@ _FOR_ROLLBACK = "/rollback"
 
 
 class OwnCheck(NamedTuple):
-    """What the owner of a finished execution can tell about a retry from that execution's rows alone."""
+    """The verdict on a retry from the execution's own rows, and the children that have yet to be asked."""
 
     repairs: Repairs
     rollback_ids: Collection[str] = ()
