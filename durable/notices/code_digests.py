@@ -60,8 +60,8 @@ def is_from_notebook(definition: Definition) -> bool:
     return definition.__module__ == NOTEBOOK
 
 
-def digests_of(definition: Definition) -> Digests:
-    """Return the digests as they are now. Those of a workflow leave out its durable functions, whose calls have their own.
+def digests_of(definition: Definition, *, follows_functions: bool = False) -> Digests:
+    """Return the digests as they are now. By default, a workflow's leave out its durable functions, whose calls have their own.
 
     They are empty if the definition is not from the notebook.
     """
@@ -69,7 +69,8 @@ def digests_of(definition: Definition) -> Digests:
         return {}
     declared_classes = [(cls.__qualname__, current_version(cls)) for cls in _declared_classes(definition)]
     return _digests_from(
-        [(definition.name, definition.body), *declared_classes], follows_functions=isinstance(definition, Function)
+        [(definition.name, definition.body), *declared_classes],
+        follows_functions=follows_functions or isinstance(definition, Function),
     )
 
 

@@ -34,9 +34,13 @@ def import_app(module_names: str) -> None:
             raise ValueError(f"the app {module_name!r} cannot be imported: {type(error).__name__}: {error}{hint}") from error
 
 
+def items_of(app: App | None) -> list[str | Definition]:
+    return [app] if isinstance(app, str) else list(app or ())
+
+
 def pack_app(app: App | None) -> dict[str, str]:
     """Pack an app as JSON values for a child. Raises `TypeError` for an item that is not a definition or a module's name."""
-    items = [app] if isinstance(app, str) else list(app or ())
+    items = items_of(app)
     module_names = [item for item in items if isinstance(item, str)]
     definitions = [item for item in items if not isinstance(item, str)]
     for item in definitions:

@@ -12,7 +12,7 @@ cut      ``peers``, ``deaf``, ``mute``  cuts itself off from exactly these peers
 disturb  ``loss``, ``delay_s``, ...     sends as if over a bad network (`FaultyTransport.faults`)
 stop                                    hands over its work, answers and exits, but stays a voter
 leave                                   leaves the cluster for good, answers and exits
-trace    ``on``                         starts or stops reporting `trace_events`
+trace    ``on``                         describes itself and reports `trace_events`, or stops
 view                                    answers with its `NodeView`
 submit   a workflow's name, ...         submits the workflow, and answers with the id
 result   ``workflow_id``                waits for the result, and answers with it in JSON
@@ -113,9 +113,12 @@ class _Child:
         return ClusterNode(self._config, storage, transport=self._transport)
 
     def _set_tracing(self, node: ClusterNode, is_on: bool) -> None:
-        if self._tracer is not None:
+        if is_on:
+            self._tracer = self._tracer or Tracer(node, lambda event: _report(event=event))
+            self._tracer.describe_node()
+        elif self._tracer is not None:
             self._tracer.detach()
-        self._tracer = Tracer(node, lambda event: _report(event=event)) if is_on else None
+            self._tracer = None
 
     async def _report_ownership(self, node: ClusterNode) -> None:
         async for epoch_by_partition in node.ownership():

@@ -14,14 +14,13 @@ from typing import Any
 import msgspec
 
 from durable.address import NodeAddress
-from durable.cluster.local.parent import NodeProcess
-from durable.cluster.local.trace_events import Cut, ProcessChanged, Stamped
+from durable.cluster.local.parent import NodeProcess, OnEvent
+from durable.cluster.local.trace_events import Attached, Cut, ProcessChanged, Stamped
 from durable.cluster.membership.member import Member, MemberStatus, NodeId
 from durable.cluster.routing.partitions import PartitionRing, first_hash, partition_of
 from durable.errors import ClusterError
 
 HISTORY_MAX = 10_000
-TRACE_MAX = 100_000
 PATIENCE_S = 30.0
 
 
@@ -59,8 +58,8 @@ class Observations:
         self._began_at = 0.0
         self._listeners: list[Callable[[], None]] = []
         self._is_closed = False
-        self._trace: list[Stamped] | None = None
-        """The first `TRACE_MAX` events of the film that is being recorded, if any."""
+        self._watchers: list[OnEvent] = []
+        """The films and panels, which get the `trace_events`. The nodes report those only while there is a watcher."""
 
     # The nodes' reports
 
@@ -292,24 +291,38 @@ class Observations:
             self._stamp(ProcessChanged, process.node_id, "gone")
         self._notify()
 
-    async def _set_trace(self, trace: list[Stamped] | None) -> None:
-        """Collect the cluster's events in a list, or stop doing so."""
-        if trace is not None:
-            self._trace = trace
-            self._stamp_cuts()
+    def _watch(self, watcher: OnEvent) -> asyncio.Future[Any]:
+        """Give a watcher the present state as events, and then every new event. The state is complete when the result is done."""
+        now_s = asyncio.get_running_loop().time()
+        for node, process in self._processes.items():  # a node that is not running cannot speak for itself
+            watcher(Attached(now_s, node, tuple(process.members.values()), dict(process.owned)))
+            watcher(Cut(now_s, node, self._unheard_peers(node)))
+            if process.state != "running":
+                watcher(ProcessChanged(now_s, node, "frozen" if process.state == "paused" else "gone"))
+        self._watchers.append(watcher)
+        return self._set_tracing(True)
+
+    async def _unwatch(self, watcher: OnEvent) -> None:
         try:
-            await asyncio.gather(*(process.set_tracing(trace is not None) for process in self._processes.values()))
+            await self._set_tracing(len(self._watchers) > 1)
         finally:
-            self._trace = trace  # only now, so that a trace that ends has the last events too
+            self._watchers.remove(watcher)  # only now, so that it has the last events too
+
+    def _set_tracing(self, is_on: bool) -> asyncio.Future[Any]:
+        return asyncio.gather(*(process.set_tracing(is_on) for process in self._processes.values()))
 
     def _on_event(self, event: Stamped) -> None:
-        if self._trace is not None and len(self._trace) < TRACE_MAX and not self._is_closed:
-            self._trace.append(event)
+        if not self._is_closed:
+            for watcher in self._watchers:
+                watcher(event)
+
+    def _unheard_peers(self, node: NodeId) -> list[NodeId]:
+        unheard_pairs = self._cut_pairs | self._deaf_pairs
+        return [peer for peer in self._processes if peer != node and (node, peer) in unheard_pairs]
 
     def _stamp_cuts(self) -> None:
-        unheard_pairs = self._cut_pairs | self._deaf_pairs
         for node in self._processes:
-            self._stamp(Cut, node, [peer for peer in self._processes if peer != node and (node, peer) in unheard_pairs])
+            self._stamp(Cut, node, self._unheard_peers(node))
 
     def _stamp(self, event_type: type[Stamped], node: str, *fields: Any) -> None:
         self._on_event(event_type(asyncio.get_running_loop().time(), NodeId(node), *fields))

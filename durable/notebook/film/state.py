@@ -104,11 +104,21 @@ class State:
         beliefs = [view.get(member.node_id) for node, view in self.views.items() if node != member.node_id]
         return all(rank(belief) < rank(member) for belief in beliefs if belief is not None)
 
+    def knows(self, event: events.Stamped) -> bool:
+        """Whether the event is no news: a node describes itself and its running steps again for each new watcher."""
+        match event:
+            case events.Attached():
+                return self.has_process(event.node)
+            case events.Began() if event.workflow_id in self.work:
+                return Attempt(event.step, event.node, event.epoch) in self.work[event.workflow_id].attempts
+        return False
+
     def apply(self, event: events.Stamped) -> None:
         node = event.node
         match event:
             case events.Attached():
-                self.processes[node] = "running"
+                if not self.has_process(node):
+                    self.processes[node] = "running"
                 self.views[node] = {member.node_id: member for member in event.members}
                 self.claims[node] = dict(event.epoch_by_partition)
             case events.ProcessChanged() if self.has_process(node):
@@ -131,19 +141,25 @@ class State:
             case events.Fenced():
                 for answer in (answer for work in self.work.values() for answer in work.stale_answers(event)):
                     answer.refused_by = sorted({*answer.refused_by, node})
-            case events.Accepted() | events.Began() | events.Ended() | events.Finished():
+            case events.Accepted() | events.Began() | events.Ended() | events.Finished() if not self.knows(event):
                 self._apply_to_work(event)
 
     def unfinished_in(self, partition: int) -> dict[str, Work]:
         return {name: work for name, work in self.work.items() if work.partition == partition and not work.status}
 
+    def add_work(self, workflow_id: str, node: NodeId) -> Work:
+        """Return the execution of which this node has spoken, and add it if it is new."""
+        partition = partition_of(workflow_id)
+        return self.work.setdefault(workflow_id, Work(partition, epoch=self.claims[node].get(partition, 0)))
+
     def _apply_to_work(self, event: events.Accepted | events.Began | events.Ended | events.Finished) -> None:
-        partition = partition_of(event.workflow_id)
-        work = self.work.setdefault(event.workflow_id, Work(partition, epoch=self.claims[event.node].get(partition, 0)))
+        work = self.add_work(event.workflow_id, event.node)
         match event:
             case events.Began():
                 outcome = "running" if self.has_process(event.node) else "lost"  # a kill is stamped just before its signal
                 work.attempts.append(Attempt(event.step, event.node, event.epoch, outcome))
+                if event.epoch >= work.epoch:  # not a former owner's attempt, so a finished execution has been retried
+                    work.status = ""
             case events.Ended():
                 own_attempts = [attempt for attempt in work.attempts_at(event.step) if attempt.node == event.node]
                 if running_attempts := [attempt for attempt in own_attempts if attempt.outcome == "running"]:
