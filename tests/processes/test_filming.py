@@ -138,12 +138,34 @@ def test_nodes_report_events_only_while_somebody_films(monkeypatch):
             assert await events_of("before") == []
             async with Film(cluster):
                 assert await events_of("during") != []
-                with pytest.raises(ClusterError, match="another film"):
-                    await Film(cluster).__aenter__()
+                async with Film(cluster):
+                    pass
+                assert await events_of("after the inner film") != []
                 await cluster.pause("node-1")
             await cluster.resume("node-1")
             await cluster.view("node-1")  # it has now read the order to stop reporting
             assert await events_of("after") == []
+
+    asyncio.run(main())
+
+
+def test_an_awaited_film_goes_on_and_a_later_watcher_adds_no_attempt_to_it():
+    async def main():
+        gate = Gate()
+        ship = shipping(gate)
+        async with LocalCluster(1, app=[ship]) as cluster:
+            film = await Film(cluster)
+            handle = await cluster.submit(ship, workflow_id="vase")
+            await gate.came()
+            async with Film(cluster) as later_film:
+                pass
+            gate.open()
+            await handle.result()
+            await cluster.view("node-1")  # its earlier reports have now arrived
+        assert [record["outcome"] for record in later_film.failover().records] == ["running"]
+        assert {record["outcome"] for record in film.failover().records} == {"returned"}
+        assert "again" not in str(film.failover())
+        assert "1 of 1 have finished, and no step ran more than once" in str(film.failover())
 
     asyncio.run(main())
 

@@ -43,6 +43,11 @@ class LiveFrame:
     def add(self, event: events.Stamped) -> None:
         self._new_events.append(event)
 
+    def begin(self) -> None:
+        """Take the events so far for the first state, which is no news."""
+        self.catch_up()
+        self._news.clear()
+
     def catch_up(self) -> None:
         """Apply the events that have been added. They are sorted first, because each node reports through its own pipe."""
         for event in sorted(self._new_events, key=lambda event: event.at_s):
