@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections import Counter, defaultdict
 from collections.abc import Sequence
-from itertools import combinations
+from itertools import combinations, permutations
 from types import FrameType
 
 from byo.program import MODULE, Program, Run
@@ -19,6 +19,7 @@ SHARE_MIN = 100
 SHARE_MAX = 300
 PRINTS_SHOWN = 5
 BUSY = 3  # the process of this number has made another ring too, and has asked about each key before
+WRAP_CLUE = " That key lands on one end of your ring. Does the walk wrap round?"
 
 
 class Lookups(Run):
@@ -92,6 +93,7 @@ class Lookups(Run):
 def search(program: Program) -> Passed:
     lookups = Lookups(program)
     try:
+        pass_the_end(lookups)
         for nodes in (NODES, ALIKE):
             before = lookups.owners(nodes, 3, KEYS)
             for rule in (agree, join, leave, share, wrap):
@@ -104,6 +106,19 @@ def search(program: Program) -> Passed:
     except Failed as failed:
         raise Failed(failed.story + "".join(f" ({words})" for words in lookups.printed)) from None
     return Passed(lookups.rings)
+
+
+def pass_the_end(lookups: Lookups) -> None:
+    """A walk that doesn't wrap round finds four nodes from one end of the ring, and not even two from the other."""
+    for start, end in permutations(lookups.end_keys(NODES), 2):
+        try:
+            Lookups(lookups.program).owners(NODES, 4, [start])  # a failure ends a run, so this trial has its own
+        except Failed:
+            continue
+        try:
+            lookups.owners(NODES, 2, [end])
+        except Failed as failed:
+            raise Failed(failed.story + WRAP_CLUE) from None
 
 
 def agree(lookups: Lookups, nodes: list[str], before: dict[str, list[str]]) -> None:
@@ -143,7 +158,7 @@ def wrap(lookups: Lookups, nodes: list[str], _before: dict[str, list[str]]) -> N
         keys = ends + KEYS[at :: len(pairs)] if ends else KEYS  # without the ends, only many keys come near them
         for key, found in lookups.owners(pair, 2, keys).items():
             if found != [node for node in before[key] if node in pair]:
-                clue = " That key lands on one end of your ring. Does the walk wrap round?" * (key in ends)
+                clue = WRAP_CLUE * (key in ends)
                 raise Failed(
                     f"`{key}` belongs to `{before[key]}`. All but `{pair[0]}` and `{pair[1]}` leave, "
                     f"and it goes to `{found}`, not to the next in line.{clue}"

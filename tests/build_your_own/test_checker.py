@@ -13,7 +13,7 @@ from xml.etree import ElementTree
 import pytest
 from byo import STAGES, Verdict, crashes, detector, judge, network, replicas, workspace
 from byo.grading import NOTE_CHARS_MAX
-from byo.program import Program, Run
+from byo.program import MODULES, Program, Run
 from byo.scenarios import SCENARIOS, Message, Scenario
 from byo.timeline import Failed
 from mistakes import MISTAKES, START, edited, solution
@@ -165,6 +165,40 @@ def test_a_ring_passes_only_if_it_wraps_round(hash_name: str, points: int, direc
     right, clamped = (verdict_on(9, edited(solution(9), design | {START: start})) for start in CLAMPS[direction])
     assert right.passed, right
     assert "not to the next in line" in clamped.said
+
+
+WALK = """for index in range(start, start + len(self.points)):
+            _, node = self.points[index % len(self.points)]"""
+WALKS_OFF_THE_END = {
+    "an index without %": {"index % len(self.points)": "index"},
+    "a slice": {WALK: "for _, node in self.points[start:]:"},
+    "only the start wraps": {WALK: "for _, node in self.points[start % len(self.points) :]:"},
+    "a search that finds nothing": {START: "next(at for at, point in enumerate(self.points) if point[0] > place(key))"},
+}
+
+
+@pytest.mark.parametrize("points", [1, 100, 1000])
+@pytest.mark.parametrize("walk", WALKS_OFF_THE_END)
+def test_a_walk_that_runs_off_the_end_of_the_ring_gets_a_clue(walk: str, points: int) -> None:
+    source = edited(solution(9), WALKS_OFF_THE_END[walk] | {"POINTS = 100": f"POINTS = {points}"})
+    assert "Does the walk wrap round?" in verdict_on(9, source).said
+
+
+def test_a_walk_that_wraps_round_but_stops_early_gets_no_clue_about_wrapping() -> None:
+    said = verdict_on(9, edited(solution(9), {"start + len(self.points))": "start + n)"})).said
+    assert "different nodes" in said
+    assert "wrap" not in said
+
+
+@pytest.mark.parametrize("stages", [range(1, 9), range(9, 13)], ids=["engine", "cluster"])
+def test_the_hints_say_to_import_each_module_that_the_starter_lacks(stages: range) -> None:
+    read_so_far = workspace.starter(STAGES[stages[0]].files[0])
+    for stage in stages:
+        [page] = PAGES.glob(f"{stage:02}-*.md")
+        [hints] = re.findall(r"(?s)\{dropdown\} A hint(.*)\{dropdown\} A solution", page.read_text("utf8"))
+        read_so_far += hints
+        used = set(re.findall(r"(?<![\w.])(\w+)\.\w", hints)) & MODULES
+        assert used <= set(re.findall(r"\bimport (\w+)", read_so_far)), page.name
 
 
 @pytest.mark.parametrize(
