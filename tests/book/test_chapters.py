@@ -86,6 +86,21 @@ def test_the_listings_of_the_story_fit_80_columns(chapter: Path) -> None:
     assert [line for listing in listings for line in listing.splitlines() if len(line) > 80] == []
 
 
+NAMES = {
+    "02": ["entry_figure.fields", "SIDE_EFFECT", "## Side effects"],
+    "03": ["RocksDBStore", "LevelDBStore", "InMemoryStore", "NodeStorage", "NodeRuntime", "runtime.register"],
+    "04": ["PING-REQ", "JoinAck", "| SUSPECT |"],
+    "05": ["consistent hashing", "virtual nodes", "RemoteExecutor"],
+    "06": ["WorkflowMetadata", "## Workflow migration"],
+}
+
+
+@pytest.mark.parametrize("number", NAMES)
+def test_a_chapter_has_the_names_that_readers_look_for_in_it(number: str) -> None:
+    text = "".join(page.read_text("utf8") for page in STORY if page.name.startswith(number))
+    assert [name for name in NAMES[number] if name not in text] == []
+
+
 def test_every_page_is_in_the_table_of_contents() -> None:
     assert sorted(ROOT / f"{name}.md" for part in contents().values() for name in part) == CHAPTERS
 

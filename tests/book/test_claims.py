@@ -1,6 +1,7 @@
 """The absolute statements of chapters 1 to 6 about the library, each at its least convenient moment or beside another feature."""
 
 import asyncio
+import secrets
 from dataclasses import field, make_dataclass
 
 import pytest
@@ -9,6 +10,7 @@ from bookstitch.directives.programs import import_from_folder
 from support.memory_nodes import in_virtual_time, open_node
 
 import durable
+import durable.testing
 from durable.cluster.replication.messages import ZERO
 from durable.cluster.replication.replica import Replica
 from durable.journal.keys import partition_of
@@ -129,10 +131,47 @@ async def test_a_losing_timer_stays_the_loser_when_a_pause_outlasts_it():
         assert await handle.result() == "approved"
 
 
+def test_a_side_effect_gives_a_replay_the_code_that_is_in_the_email():
+    emailed_codes = []
+
+    @durable.function
+    async def send_email(address: str, code: str) -> None:
+        emailed_codes.append(code)
+
+    page = (REPOSITORY / "book/chapters/02-the-one-rule.md").read_text("utf8")
+    names = {"__name__": __name__, "durable": durable, "secrets": secrets, "send_email": send_email}
+    exec(page.partition("```python\n")[2].partition("```")[0], names)
+
+    async def confirm_an_hour_later() -> bool:
+        async with durable.open("memory:") as runtime:
+            handle = await runtime.submit(names["confirm"], "ada@example.com")
+            await asyncio.sleep(3600)  # it is dropped from memory, so the message causes a replay
+            await handle.send("typed", *emailed_codes)
+            return await handle.result()
+
+    assert durable.testing.run(confirm_an_hour_later()) is True
+
+
 @pytest.fixture
 def recording():
     with import_from_folder("recording", REPOSITORY / "book/figures/cluster") as module:
         yield module.Recording
+
+
+@pytest.mark.slow
+def test_the_metadata_of_a_migrated_workflow_has_another_owner_and_a_higher_epoch(recording):
+    @durable.workflow
+    async def waiting(ctx: durable.Context) -> str:
+        return await ctx.receive("approval", str)
+
+    with recording(3, workflows=True) as run:
+        handle = run.call("node-2", run.node("node-2").submit(waiting, workflow_id="order-7"))
+        before = run.call("node-2", handle.metadata())
+        run.crash(before.owner)
+        run.run(10)
+        after = run.call("node-2", handle.metadata())
+    assert after.owner != before.owner
+    assert after.epoch > before.epoch
 
 
 @pytest.mark.slow
