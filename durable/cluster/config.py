@@ -169,8 +169,8 @@ class ClusterConfig:
 
     @classmethod
     def from_env(cls, environ: Mapping[str, str] | None = None, **changes: Any) -> ClusterConfig:
-        """Read a node's settings from environment variables, such as CLUSTER_NODE_ID and CLUSTER_SEED_NODES. "Installing and
-        configuring" in the manual lists them all.
+        """Read a node's settings from environment variables, such as CLUSTER_NODE_ID and CLUSTER_SEED_NODES. The book's
+        configuration reference lists them all.
 
         Args:
             environ: the variables; by default, those of this process.
