@@ -131,12 +131,12 @@ async def test_a_losing_timer_stays_the_loser_when_a_pause_outlasts_it():
         assert await handle.result() == "approved"
 
 
-def test_a_side_effect_gives_a_replay_the_code_that_is_in_the_email():
-    emailed_codes = []
+def test_a_side_effect_gives_a_replay_the_token_that_is_in_the_email():
+    emailed_tokens = []
 
     @durable.function
-    async def send_email(address: str, code: str) -> None:
-        emailed_codes.append(code)
+    async def send_email(address: str, token: str) -> None:
+        emailed_tokens.append(token)
 
     page = (REPOSITORY / "book/chapters/02-the-one-rule.md").read_text("utf8")
     names = {"__name__": __name__, "durable": durable, "secrets": secrets, "send_email": send_email}
@@ -146,7 +146,7 @@ def test_a_side_effect_gives_a_replay_the_code_that_is_in_the_email():
         async with durable.open("memory:") as runtime:
             handle = await runtime.submit(names["confirm"], "ada@example.com")
             await asyncio.sleep(3600)  # it is dropped from memory, so the message causes a replay
-            await handle.send("typed", *emailed_codes)
+            await handle.send("pasted", *emailed_tokens)
             return await handle.result()
 
     assert durable.testing.run(confirm_an_hour_later()) is True
