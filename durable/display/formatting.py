@@ -59,6 +59,15 @@ def duration(ms: float) -> str:
     return " ".join(parts[:2])
 
 
+def unbroken(words: str) -> str:
+    """Keep each duration in a text on one line with its unit.
+
+    >>> unbroken("down for 8.2 s")
+    'down for 8.2\\xa0s'
+    """
+    return re.sub(r"(?<=\d) (?=(ms|s|min|h|d)\b)", "\N{NO-BREAK SPACE}", words)
+
+
 def offset(ms: float) -> str:
     """A moment after the start: ``+0.41 s``."""
     return "0" if ms < 10 else f"+{duration(ms)}"

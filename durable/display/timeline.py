@@ -22,7 +22,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from durable.display.figure import Figure, chip, esc, nothing, svg, tag, text
-from durable.display.formatting import KIND, attempt, duration, label, origin_ms, outcome, queued_ms, short_label, took_ms
+from durable.display.formatting import KIND, attempt, duration, label, origin_ms, outcome, queued_ms, short_label, took_ms, unbroken
 from durable.journal.entries import EntryType, JournalEntry
 from durable.journal.unawaited_operations import entries_for_display
 
@@ -330,6 +330,7 @@ FATE_STYLES = {
     "new": "durable-run",
 }
 """The CSS class for each fate of a call after a kill."""
+VISIBLE_WAIT_PERCENT = 4
 LABELLED_BAR_PERCENT = 25
 """A bar of this width has room for a word."""
 
@@ -364,18 +365,23 @@ def fan_out(entries: Sequence[JournalEntry], dead: Iterable[Span] = ()) -> Figur
         top = TOP_PX + CALL_PX * index + 4
         fate = _fate(entry, parts, gone) if gone else ""
         drawn.append(tag("g", lane(scale, parts, top, 16) + _timeouts(scale, entry, top + 12), class_=FATE_STYLES.get(fate)))
-        remark = "\N{NO-BREAK SPACE}".join(_remark(entry).rsplit(" ", 1))  # it may wrap, but not before a unit
-        remarks.append(chip(fate, FATE_STYLES[fate]) if fate else esc(remark))
+        remarks.append(chip(fate, FATE_STYLES[fate]) if fate else esc(unbroken(_remark(entry))))
     names = {entry.name for entry in calls}
     columns = [
         _column(esc(short_label(entry, 34, names)) for entry in calls),
         tag("div", svg("".join(drawn), summary, height + AXIS_PX), class_="fan-bars"),
         _column(remarks),
     ]
-    title = tag("div", tag("div", esc(summary), class_="durable-title"), class_="durable-head")
-    legend = _legend(kinds) if (kinds := {part.kind for _, parts in lanes for part in parts} - {"run"}) else ""
+    title = tag("div", tag("div", esc(unbroken(summary)), class_="durable-title"), class_="durable-head")
+    kinds = {part.kind for _, parts in lanes for part in parts if _is_visible(scale, part)} - {"run"}
+    legend = _legend(kinds) if kinds else ""
     body = tag("style", FAN_OUT_STYLE) + title + tag("div", "".join(columns), class_="fan") + legend
     return Figure(body, "\n".join([summary, *_entry_lines(calls)]), _records(lanes, begin))
+
+
+def _is_visible(scale: Scale, part: Segment) -> bool:
+    """A short wait is hidden by the cross of the attempt before it."""
+    return part.kind != "wait" or scale.at(part.end) - scale.at(part.begin) >= VISIBLE_WAIT_PERCENT
 
 
 def _column(cells: Iterable[str]) -> str:

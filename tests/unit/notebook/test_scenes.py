@@ -141,6 +141,11 @@ def test_screens_with_the_same_lines_in_another_order_differ():
     assert str(notebook.chat_screens({}, {"ada": ["a", "b"], "ben": ["b", "a"]})).startswith("The screens differ")
 
 
+def test_a_caption_keeps_a_duration_on_one_line():
+    picture = notebook.timer_axis({"soon": [entry("SLEEP", "delay_ms", 400, at=1_000, ended_at=9_400)]}, [(1_100, 9_300)])
+    assert '<span class="steps-name">8.2 s</span>' in notebook.kill_steps([picture]).html
+
+
 def test_timer_that_fell_due_in_the_outage_is_late():
     journals = {
         "soon": [entry("SLEEP", "delay_ms", 400, at=1_000, ended_at=2_600)],
