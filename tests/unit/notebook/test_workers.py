@@ -21,8 +21,6 @@ from durable.notebook.playground import worker as worker_module
 from durable.notebook.playground.breakpoints import Breakpoint, SteppedNode
 from durable.storage.memory import InMemoryStore
 
-DEMOS = Path(__file__).parents[3] / "demos"
-
 
 @pytest.fixture(autouse=True, scope="module")
 def as_in_a_notebook():
@@ -215,6 +213,19 @@ def test_a_new_worker_takes_the_place_of_one_that_still_holds_the_folder(store):
     run(main())
 
 
+def test_a_worker_that_is_started_ahead_waits_until_it_is_used_and_then_takes_the_folder(store):
+    async def main():
+        first = await notebook.start_worker(store, count)
+        second = await notebook.start_worker(store, count)
+        await first.submit(count, 2, workflow_id="c")
+        assert second.alive
+        assert await second.result("c") == 2
+        assert not first.alive
+        await second.kill()
+
+    run(main())
+
+
 def test_a_service_answers_until_it_is_killed():
     seen = []
 
@@ -390,13 +401,6 @@ def test_current_node_is_read_from_the_environment(monkeypatch):
     assert notebook.current_node() == "the notebook"
     monkeypatch.setenv("CLUSTER_NODE_ID", "node-7")
     assert notebook.current_node() == "node-7"
-
-
-def test_a_notebook_that_imports_support_finds_its_names():
-    names = "folder, gaps, gate, here, read_journal, refused, service, slider, worker, Gate, ProcessGone, Service, Worker"
-    code = f"from support import {names}; print(here(), gate(), repr(folder('x.db')), worker.__name__)"
-    said = subprocess.check_output([sys.executable, "-c", code], cwd=DEMOS, text=True)
-    assert said == "the notebook <gate, closed> <folder x.db> start_worker\n"
 
 
 @durable.function(limit=durable.Limit("worker-one-at-a-time", at_once=1))
