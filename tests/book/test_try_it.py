@@ -26,10 +26,6 @@ EXERCISES = {
         {"@durable.function": "@durable.function(once=True)"},
         "Killed before `add_one(2)`. Ran twice: nothing. Failed with `OutcomeUnknown",
     ),
-    "5 nothing to cancel": (
-        {"missing_ok=True": ""},
-        "Killed inside `cancel hotel`. Ran twice: `cancel hotel`. Failed with `SagaRollbackFailed",
-    ),
     "5 the hotel cannot cancel": (
         {"part: str) -> None:\n": 'part: str) -> None:\n    assert part != "hotel"\n'},
         "Still booked: hotel.",
@@ -47,7 +43,6 @@ EXERCISES = {
     "8 always hangs": ({" and current_call().attempt == 1": ""}, "FunctionTimeout"),
     "9 more attempts": ({"max_attempts=6": "max_attempts=12"}, "`jitter=0`, 60 of 60"),
     "9 longer waits": ({"max_delay=0.8": "max_delay=60"}, "attempt 5: waits 3.2 s"),
-    "10 no heartbeats": ({"saved = call.last_heartbeat or 0": "saved = 0"}, "Done twice: 1 to 8."),
     "10 a heartbeat for each picture": ({"per_heartbeat = 3": "per_heartbeat = 1"}, "Done twice: 5"),
     "10 never continues as new": ({"per_run = 3": "per_run = 8"}, "answered from the journal: 1 to 7"),
     "11 kill the founder": ({"kill(victim)": "kill(founder)"}, "in vain for node-1"),
@@ -65,10 +60,6 @@ EXERCISES = {
         },
         "only `pack` of parcel-5 ran",
     ),
-    "14 a key for each request": (
-        {"key = current_call().idempotency_key": "import time; key = str(time.time())"},
-        "Requests to pay: 2. Payments: 2.",
-    ),
     "14 killed in the look-up": (
         {"bank to agent: money taken": "agent: looks up invoice 7"},
         "repeats `agent: looks up invoice 7`.",
@@ -84,6 +75,7 @@ def test_exercise_shows_what_it_asks_about(name, tmp_path):
     edits, expected = EXERCISES[name]
     [path] = DEMOS.glob(f"{int(name.split()[0]):02}-*.ipynb")
     notebook = nbformat.read(path, as_version=4)
+    notebook.cells = [cell for cell in notebook.cells if not cell.id.startswith("task")]
     for old, new in edits.items():
         [cell] = [cell for cell in notebook.cells if cell.cell_type == "code" and old in cell.source]
         cell.source = cell.source.replace(old, new)

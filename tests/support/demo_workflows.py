@@ -43,8 +43,10 @@ DEMOS = Path(__file__).resolve().parents[2] / "demos"
 
 
 def cells(notebook: Path) -> list[str]:
+    """The code of the lesson. The task is left out, because its starter is wrong on purpose."""
     content = json.loads(notebook.read_text("utf8"))
-    return ["".join(cell["source"]) for cell in content["cells"] if cell["cell_type"] == "code"]
+    lesson = [cell for cell in content["cells"] if cell.get("id") not in ("task", "task-check")]
+    return ["".join(cell["source"]) for cell in lesson if cell["cell_type"] == "code"]
 
 
 def definitions(notebook: Path) -> str:
