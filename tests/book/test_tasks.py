@@ -34,6 +34,9 @@ WRONG_ANSWERS = {
     8: ({"await asyncio.gather(*jobs)": "[await job for job in jobs]"}, "one after the other"),
     9: ({"    deadline=30 * 60,\n": ""}, "still trying"),
     10: ({"        call.heartbeat([page, total])\n": ""}, "no heartbeat"),
+    11: ({"    await cluster.wait_until(is_suspected)\n": ""}, "nobody suspected"),
+    12: ({"min(ahead or node_at)": "min(ahead)"}, "goes on at 0°"),
+    13: ({"not in (neighbour, third)": "!= third"}, "must wait"),
     14: ({'f"{key}/rent"': "key", 'f"{key}/heating"': "key"}, "2 payments"),
     15: ({'f"station-{n}": n for n in stations': 'f"{len(stations)}-{n}": n for n in stations'}, "loaded [1, 2, 3, 4]"),
 }
@@ -70,8 +73,6 @@ def test_every_wrong_answer_has_its_notebook() -> None:
 @each_notebook
 def test_notebook_ends_with_a_task(path: Path) -> None:
     cells = load(path)["cells"]
-    if (cells[-1]["id"], cells[-1]["cell_type"]) == ("close", "code"):
-        cells.pop()
     ending = [(cell["id"], cell["cell_type"]) for cell in cells[-len(TASK_CELLS) :]]
     assert ending == list(TASK_CELLS.items()), "end with these four cells, as 04-durable-counter.ipynb does"
     assert sources_of(path)["task-text"].startswith("## Your task\n")
@@ -109,13 +110,12 @@ def test_demo_keeps_its_promises_with_slow_starts_and_its_check_judges_answers(
     monkeypatch.setenv("SLOW_START_S", str(SLOW_START_S))
     monkeypatch.setenv("TMPDIR", str(home))
     notebook = nbformat.read(path, as_version=4)
-    lesson = [cell for cell in notebook.cells if cell.id != "close"]
-    closing = [cell for cell in notebook.cells if cell.id == "close"]
+    lesson = notebook.cells
     code_cell = nbformat.v4.new_code_cell
     answers = answers_to(path)
     checks = [code_cell(sources_of(path)["task-check"]) for _ in answers]
     attempts = [cell for (code, _, _), check in zip(answers, checks, strict=True) for cell in (code_cell(code), check)]
-    notebook.cells = [*lesson, code_cell('import os; del os.environ["SLOW_START_S"]'), *attempts, *closing]
+    notebook.cells = [*lesson, code_cell('import os; del os.environ["SLOW_START_S"]'), *attempts]
 
     nbclient.NotebookClient(notebook, **kernel_in(home) | {"timeout": CELL_S_MAX}).execute()
 
