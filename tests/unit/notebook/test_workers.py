@@ -213,6 +213,16 @@ def test_a_new_worker_takes_the_place_of_one_that_still_holds_the_folder(store):
     run(main())
 
 
+def test_unused_workers_do_not_pile_up_when_their_cell_runs_again(store):
+    async def main():
+        workers = [await notebook.start_worker(store, count) for _ in range(3)]
+        assert [worker.alive for worker in workers] == [False, True, True]
+        for worker in workers:
+            await worker.kill()
+
+    run(main())
+
+
 def test_a_worker_that_is_started_ahead_waits_until_it_is_used_and_then_takes_the_folder(store):
     async def main():
         first = await notebook.start_worker(store, count)
