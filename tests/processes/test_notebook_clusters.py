@@ -79,6 +79,28 @@ def test_a_submit_tells_of_older_code_until_the_nodes_have_started_again(run):
     assert run(SUBMIT) == "new!\n"
 
 
+def test_a_new_version_counts_as_an_edit(run):
+    run(START, "start")
+    run(SHIP.format("2").replace("workflow", "workflow(version=2)"))
+    run("await cluster.restart('node-1')")
+    assert run(SUBMIT) == "old2\n"
+
+
+def test_a_restart_needs_no_new_copy_of_unedited_code(run):
+    run("lock = None\n@durable.function\ndef label() -> str:\n    return str(lock)")
+    run(START, "start")
+    run("import threading\nlock = threading.Lock()  # it cannot be pickled")
+    run("await cluster.restart('node-1')")
+    assert run(SUBMIT) == "None\n"
+
+
+def test_a_cell_that_runs_again_gets_its_panels_back(run):
+    run(START, "start")
+    for _ in range(3):
+        run("panels = [durable.notebook.cluster_panel(cluster) for _ in range(2)]", "panels")
+    assert run("print(len(set(panels)), len(cluster._watchers))") == "2 2\n"
+
+
 def test_a_cluster_without_an_app_refuses_a_submit():
     with pytest.raises(ClusterError, match=r"app=\["):
         asyncio.run(LocalCluster(1).submit("ship"))

@@ -14,7 +14,7 @@ from durable.cluster.routing.partitions import partition_of
 from durable.display.figure import Figure, esc, tag
 from durable.notebook.film import drawing
 from durable.notebook.film.frames import Frame, News, Trace
-from durable.notebook.film.state import State
+from durable.notebook.film.state import State, Work
 from durable.notebook.film.work_picture import STEPS_MAX, WorkPicture
 from durable.notebook.film.work_sentences import Narrator
 from durable.notebook.ring_arcs import Arc
@@ -22,7 +22,7 @@ from durable.notebook.ring_picture import DOTS_MAX
 
 ROWS_MAX = 7
 SENTENCES_MAX = 4
-ATTEMPTS_KEPT = 30  # for each execution
+ATTEMPTS_KEPT = 30  # for each execution, besides those that are running
 STYLE = drawing.STYLE + ".film-live .ring>div:first-child{flex:0 1 280px}.film-live .ring-dial{max-width:280px}"
 
 
@@ -77,7 +77,7 @@ class LiveFrame:
         state.apply(event)
         if isinstance(event, events.Accepted | events.Began | events.Finished):
             work = state.work[event.workflow_id]
-            del work.attempts[:-ATTEMPTS_KEPT]
+            work.attempts[:-ATTEMPTS_KEPT] = [each for each in work.attempts[:-ATTEMPTS_KEPT] if each.outcome == "running"]
             self._finished_names.pop(event.workflow_id, None)
             if work.status:
                 self._finished_names[event.workflow_id] = None
@@ -120,9 +120,14 @@ class LiveFrame:
         return any(attempt.epoch < work.epoch for attempt in work.attempts)
 
     def _columns(self, names: Sequence[str]) -> list[events.Step]:
-        """Return the current step of each execution, and as many of the steps before those as there is room for."""
-        histories = [[attempt.step for attempt in self._state.work[name].attempts] for name in names]
-        current_steps = {history[-1] for history in histories if history}
-        earlier_steps = sorted({step for history in histories for step in history} - current_steps, reverse=True)
+        """Return the current step of each execution, and as many of the newest other steps as there is room for."""
+        works = [self._state.work[name] for name in names]
+        current_steps = {_current_step(work) for work in works if work.attempts}
+        other_steps = sorted({attempt.step for work in works for attempt in work.attempts} - current_steps, reverse=True)
         room = max(STEPS_MAX - len(current_steps), 0)
-        return sorted([*current_steps, *earlier_steps[:room]])
+        return sorted([*current_steps, *other_steps[:room]])
+
+
+def _current_step(work: Work) -> events.Step:
+    """Return the newest step that is running in the present epoch, or else the newest of all."""
+    return max(reversed(work.attempts), key=lambda attempt: (attempt.epoch, attempt.outcome == "running")).step

@@ -1,6 +1,7 @@
 """The newest frame of a film, as a panel shows it."""
 
 import re
+from itertools import chain
 
 from durable.cluster.local import trace_events as events
 from durable.cluster.routing.partitions import PARTITIONS, partition_of
@@ -73,9 +74,12 @@ def test_a_zombie_does_not_bring_back_a_forgotten_order():
 
 
 def test_a_long_workflow_shows_its_current_step_and_keeps_few_attempts():
-    frame = frame_of(*((events.Began, "node-1", "vase", (0, number, f"step{number}"), 1) for number in range(200)))
-    assert re.findall(r">step(\d+)<", frame.picture([])) == ["195", "196", "197", "198", "199"]
-    assert len(frame._state.work["vase"].attempts) == ATTEMPTS_KEPT
+    steps = [(0, number, f"step{number}") for number in range(200)]
+    beginnings = [(events.Began, "node-1", "vase", step, 1) for step in steps]
+    ends = [(events.Ended, "node-1", "vase", step, "returned") for step in steps]
+    frame = frame_of(beginnings[0], *chain(*zip(beginnings[1:], ends[1:], strict=True)))  # the first step is still running
+    assert re.findall(r">step(\d+)<", frame.picture([])) == ["0", "196", "197", "198", "199"]
+    assert len(frame._state.work["vase"].attempts) == ATTEMPTS_KEPT + 1
 
 
 def test_a_step_that_a_node_describes_again_is_one_attempt():
