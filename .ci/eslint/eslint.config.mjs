@@ -10,6 +10,7 @@ export default defineConfig(
   includeIgnoreFile(resolve(".gitignore")),
   globalIgnores(["tests/released/"]), // what a release left behind is never edited
   js.configs.recommended,
+  { rules: { radix: "error" } }, // without it, parseInt reads "0x" as the start of a hexadecimal number
   { files: ["**/*.js"], languageOptions: { sourceType: "script", globals: { ...globals.browser, ...fromSphinx } } },
   { files: ["**/*.mjs"], languageOptions: { globals: globals.nodeBuiltin } },
   // These modules end in .js because some servers do not know .mjs.

@@ -159,6 +159,11 @@ class Watched:
         return self.page
 
 
+def wait_for_python(page: Any) -> None:
+    """Return once the page has shown the answers to all that it has asked so far."""
+    page.evaluate("livePython.ask({op: 'judge', judge: 'builtins.max', exercise: [], files: []})")
+
+
 def live_figures() -> dict[str, list[dict[str, str]]]:
     """The options of every `live` directive, by the path of its page."""
     found: dict[str, list[dict[str, str]]] = {}

@@ -16,7 +16,7 @@ from bookmaker import REPOSITORY
 from bookstitch import catalogs
 from bookstitch.directives.programs import import_from_folder
 from bookstitch.stage import ACTIONS_MAX, Stage
-from browsing import EXERCISE_PAGE, FRONT_PAGE, REAL, STAGE_PAGES, START_MS, Quiet, Watched, in_batches, live_figures, only_real
+from browsing import EXERCISE_PAGE, FRONT_PAGE, REAL, STAGE_PAGES, START_MS, Quiet, Watched, in_batches, live_figures, only_real, wait_for_python
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, only_real]
 expect = pytest.importorskip("playwright.sync_api", reason="the package playwright is not installed").expect
@@ -51,11 +51,6 @@ def start(page, name):
     figure.locator(".live-bar button").first.tap()
     page.wait_for_selector(f"#{name}.live-on")
     return figure
-
-
-def wait_for_python(page):
-    """Return once the page has shown the answers to all that it has asked so far."""
-    page.evaluate("livePython.ask({op: 'judge', judge: 'builtins.max', exercise: [], files: []})")
 
 
 # --- labels

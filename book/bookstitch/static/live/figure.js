@@ -77,7 +77,7 @@
 
     // --- addresses: #two-shops?seed=1&do=1450k&at=7900&v=EDITION
     link(rest) {                                       // a linked moment opens paused, so that the reader can study it
-      const given = new URLSearchParams(rest), number = (name) => Math.abs(parseInt(given.get(name))) || 0;
+      const given = new URLSearchParams(rest), number = (name) => Math.abs(parseInt(given.get(name), 10)) || 0;
       this.linked = { trail: given.get("do") ?? "", until: number("at"), seed: number("seed") || this.seed, edition: given.get("v") };
       this.isHeld = false;                             // until the moment is shown, since holding would cut the scrolling short
       const wouldHideStart = !this.shown && this.box.offsetHeight > innerHeight;
@@ -113,8 +113,8 @@
         }
         case "again": return this.open({}, "paused" in this.given);
         case "back": {                                 // undo the last move, and rewind to half a second before it
-          const actions = this.untilLastMove(), undone = parseInt(actions.pop());
-          const until = Math.max(undone - 500, parseInt(actions.at(-1)) || 0);
+          const actions = this.untilLastMove(), undone = parseInt(actions.pop(), 10);
+          const until = Math.max(undone - 500, parseInt(actions.at(-1), 10) || 0);
           return this.open({ trail: actions.join("."), until }, this.paused || (!until && "paused" in this.given));
         }
         case "pause": this.paused = !this.paused; return this.controls();
