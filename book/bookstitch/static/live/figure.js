@@ -5,7 +5,9 @@
   const { ask, explain, currentWorker, progress, make, translate } = livePython;
   const figures = new Map();
   const TICK_MS = 50, BEHIND_MS = 250;                 // between two pictures; the most that time jumps when Python is slow
+  const PATIENCE_MS = 200;                             // a figure that opens sooner needs no note, which would only flicker
   const GIVE_PX = 100;                                 // the most room that stays empty, and that time alone may scroll the page by
+  const RESERVE_PX = 60;                               // the room that starts empty on a phone, where a caption grows by several lines
 
   // --- a picture is changed in place: surviving elements keep focus and transitions. Equal `data-key`s are the same element.
   const key = (node) => node.nodeType === 1 ? node.getAttribute("data-key") : null;
@@ -47,8 +49,9 @@
       this.given = this.picture.dataset;               // figure, seed, run, size, paused
       this.seed = +this.given.seed;
       this.alt = this.picture.getAttribute("aria-label");
+      this.presses = Promise.resolve();                // resolves once every press so far has been carried out
       this.isHeld = false;                             // whether `holdingButtons` acts
-      this.spareRoom = 0;                              // in pixels, below the picture
+      this.keepRoom(matchMedia("(max-width: 600px)").matches ? RESERVE_PX : 0);
       this.scrollAllowance = 0;                        // the pixels by which time may yet scroll the page, until the next press
       this.bar = make("div", { class: "live-bar" });
       this.start = this.button("run", this.given.run, "", "primary");
@@ -82,7 +85,7 @@
       this.isHeld = false;                             // until the moment is shown, since holding would cut the scrolling short
       const wouldHideStart = !this.shown && this.box.offsetHeight > innerHeight;
       (wouldHideStart ? this.start : this.box).scrollIntoView({ block: "center" });
-      if (this.shown) return this.press("run");
+      if (this.shown || this.start.disabled) return this.press("run");   // the figure runs, or Python is loading
       relabel(this.start, translate("Play what this link holds"));
       this.start.focus({ preventScroll: true });
     }
@@ -102,22 +105,24 @@
       return made;
     }
 
-    async press(what) {
+    press(what) {                                      // a press waits for the earlier ones, whose answers would undo it
+      const wasPaused = this.paused;                   // as the button's label says now
+      this.presses = this.presses.then(() => this.act(what, wasPaused)).catch(reportError);
+    }
+
+    async act(what, wasPaused) {
       this.scrollAllowance = GIVE_PX;
       this.say("");
       switch (what) {
-        case "run": {
-          const link = this.linked;
-          this.linked = undefined;
-          return link ? this.open(link, true) : this.press("again");
-        }
+        case "run": return this.linked ? this.open(this.linked, true) : this.act("again");
         case "again": return this.open({}, "paused" in this.given);
         case "back": {                                 // undo the last move, and rewind to half a second before it
           const actions = this.untilLastMove(), undone = parseInt(actions.pop(), 10);
+          if (Number.isNaN(undone)) return;            // an earlier press has undone the only move
           const until = Math.max(undone - 500, parseInt(actions.at(-1), 10) || 0);
           return this.open({ trail: actions.join("."), until }, this.paused || (!until && "paused" in this.given));
         }
-        case "pause": this.paused = !this.paused; return this.controls();
+        case "pause": this.paused = !wasPaused; return this.controls();
         case "next": this.paused = true; await this.tell({ op: "next" }); return this.controls();
         case "link": return this.share();
         default: this.paused &&= this.chooses(what); await this.tell({ op: "do", what }); return this.controls();
@@ -144,8 +149,8 @@
       this.say(copied ? translate("Copied: the link holds what you see.") : translate("The address of this page holds what you see."));
     }
 
-    controls() {                                       // buttons are kept, so that none loses the focus
-      const { buttons, over, now } = this.shown, done = over && !buttons.some((each) => each.enabled);
+    controls({ buttons, over, now } = this.shown) {    // buttons are kept, so that none loses the focus
+      const done = over && !buttons.some((each) => each.enabled);
       const waits = this.paused && !now;               // time has not begun
       const wanted = [
         ...buttons.map((each) => [each.do, each.label, each.key, each.look, each.enabled]),
@@ -188,8 +193,7 @@
       change();
       const growth = ownPlace() - top(this.picture) - oldHeight;
       if (Math.abs(growth) < 0.5) return;
-      this.spareRoom = Math.min(Math.max(0, this.spareRoom - growth), GIVE_PX);
-      this.picture.style.setProperty("--spare-room", `${this.spareRoom}px`);
+      this.keepRoom(this.spareRoom - growth);
       const wereInView = oldPlace > 0 && oldPlace < innerHeight, haveMoved = Math.abs(top(this.common) - oldPlace) > 0.5;
       if (!wereInView || !haveMoved) return;
       const distance = ownPlace() - oldPlace;
@@ -198,26 +202,35 @@
       if (mayScroll) scrollBy({ top: distance, behavior: "instant" });
     }
 
+    keepRoom(pixels) {                                 // below the picture, once the figure runs
+      this.spareRoom = Math.min(Math.max(0, pixels), GIVE_PX);
+      this.picture.style.setProperty("--spare-room", `${this.spareRoom}px`);
+    }
+
     // --- Python
     async open({ trail = "", until = 0, seed = this.seed, edition }, still = false) {
       this.start.disabled = true;
+      this.paused = still;
+      if (this.shown?.now) this.controls({ ...this.shown, over: false, now: until });   // "Start" can be pressed at once
+      const slow = setTimeout(() => this.say(translate("Starting …")), PATIENCE_MS);
       try {
         const opening = { op: "open", figure: this.given.figure, seed, trail, until };
         await progress(this.bar, (words) => this.say(words), () => this.tell(opening));
         const first = !this.clock;
         this.seed = seed;
-        this.paused = still;
         this.say(edition && edition !== this.edition ? translate("This link comes from another edition of the code, where it may have ended otherwise.") : "");
         this.box.classList.add("live-on");
         this.controls();
         this.clock ??= setInterval(() => this.tick(), TICK_MS);
         if (first) (this.bar.querySelector(".primary:enabled") ?? this.bar.querySelector("button:enabled")).focus({ preventScroll: true });
-        if (this.linked) this.press("run");            // followed while Python was loading
       } catch (error) {
         this.say(explain(error));
         this.start.disabled = false;
-        relabel(this.start, this.given.run);
+        if (!error.isDownload) this.linked = undefined;   // the link itself may be at fault
+        if (!this.linked) relabel(this.start, this.given.run);
+        if (this.shown) this.controls();
       }
+      clearTimeout(slow);
       this.isHeld = !!this.shown;
     }
 
