@@ -119,7 +119,7 @@ class TwoShops(Figure):
             first, second = (times(shop.times("charge")) for shop in self.street.outside.values())
             parcels = column.times("ship")
             got = f" and got {parcels} parcels" * (parcels > 1)
-            return f"Both orders are done. The first customer has paid {first}{got}, the second {second}."
+            return f"Both orders are done. The first customer has paid {first}{got}. The second has paid {second}."
         if self.gaps and self.street.now - (self.gaps[-1].ended or 0) < NEWS_S:
             return told(self.gaps[-1])
         if last.step == "wait":

@@ -2,7 +2,8 @@
 
 A page is narrower than a source file, and nobody reads text that is scrolled out of sight. So in the languages that
 `bookstitch_wrap` lists, each line of a block becomes a separate element that wraps. The rest of a long line is indented by
-four more columns. Copied text is unchanged, because every line keeps its newline.
+four more columns. Copied text is unchanged, because every line keeps its newline. A line of three or more columns is marked,
+so that a book's style can keep the rows of a printed table whole.
 
 Pygments closes its elements at the end of each line, or just after the newline for an emphasised line. Splitting after the
 closing tags therefore leaves every element whole. The style is in `static/bookstitch.css`.
@@ -21,6 +22,7 @@ from bookstitch.stitching.build_state import build_of
 
 BLOCK = r'(?s)(<div class="(?:[^"]*\s)?highlight-(?:{})(?:\s[^"]*)?"[^>]*><div class="highlight"><pre>)(.*?)(</pre>)'
 LINE = re.compile(r"[^\n]*\n(?:</\w+>)*|[^\n]+")
+COLUMN_GAP = re.compile(r"(?<=\S) {2,}(?=\S)")
 MARKUP = re.compile(r"<[^>]*>")
 
 
@@ -43,8 +45,13 @@ def wrap_lines(html: str) -> str:
     >>> wrap_lines("a\\n  <b>b</b>\\n")
     '<span class="bookstitch-line" style="--in:0ch">a\\n</span><span class="bookstitch-line" style="--in:2ch">  <b>b</b>\\n</span>'
     """
-    lines = LINE.findall(html)
-    return "".join(f'<span class="bookstitch-line" style="--in:{indent_width(line)}ch">{line}</span>' for line in lines)
+    return "".join(map(wrap_line, LINE.findall(html)))
+
+
+def wrap_line(line: str) -> str:
+    has_columns = len(COLUMN_GAP.findall(MARKUP.sub("", line))) >= 2
+    mark = " data-columns" if has_columns else ""
+    return f'<span class="bookstitch-line" style="--in:{indent_width(line)}ch"{mark}>{line}</span>'
 
 
 def indent_width(line: str) -> int:
