@@ -16,7 +16,19 @@ from bookmaker import REPOSITORY
 from bookstitch import catalogs
 from bookstitch.directives.programs import import_from_folder
 from bookstitch.stage import ACTIONS_MAX, Stage
-from browsing import EXERCISE_PAGE, FRONT_PAGE, REAL, STAGE_PAGES, START_MS, Quiet, Watched, in_batches, live_figures, only_real, wait_for_python
+from browsing import (
+    EXERCISE_PAGE,
+    FRONT_PAGE,
+    REAL,
+    STAGE_PAGES,
+    START_MS,
+    Quiet,
+    Watched,
+    in_batches,
+    live_figures,
+    only_real,
+    wait_for_python,
+)
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, only_real]
 expect = pytest.importorskip("playwright.sync_api", reason="the package playwright is not installed").expect
@@ -24,6 +36,8 @@ expect = pytest.importorskip("playwright.sync_api", reason="the package playwrig
 WIDTHS = [360, 390]
 CHAPTERS = "book/chapters"
 BREAK_IT = f"{CHAPTERS}/06-break-it.html"
+FIRST_WORKFLOW = f"{CHAPTERS}/01-your-first-workflow.html"
+ROUTING = f"{CHAPTERS}/05-workflow-routing.html"
 EDITABLE_PAGE = f"{CHAPTERS}/bookstitch/editable-cells.html"
 FIGURE_PAGE = f"{CHAPTERS}/bookstitch/live-figures.html"
 FIGURES = [(path, options["name"]) for path, figures in live_figures().items() for options in figures]
@@ -127,6 +141,11 @@ def test_search_results_fit_and_keep_their_words_apart(phone, query):
     assert page.evaluate("document.documentElement.scrollWidth") <= 360
 
 
+def test_a_search_result_keeps_the_rows_and_cells_of_a_table_apart(phone):
+    excerpt = phone("search.html?q=activity").locator("ul.search li", has_text="Coming from").locator("p.context").first
+    assert "function: @durable.function, ctx.call · activity · run_typed · step" in excerpt.inner_text().splitlines()
+
+
 def test_the_axis_of_a_fan_out_has_a_scale_in_every_frame(phone):
     frames = phone(f"{CHAPTERS}/demonstrations/08-parallel-fan-out.html").locator(".book-opening .fan-bars")
     shown_ticks = "bars => [...bars.querySelectorAll('.durable-small')].filter(tick => tick.getClientRects().length).length"
@@ -136,10 +155,31 @@ def test_the_axis_of_a_fan_out_has_a_scale_in_every_frame(phone):
 # --- blocks that scroll
 
 SHADOW = "box => getComputedStyle(box).boxShadow"
+LINES = """lines => lines.map(line => {
+  const text = document.createRange(), box = line.closest('pre');
+  text.selectNodeContents(line);
+  const {right, height} = text.getBoundingClientRect(), wraps = height > 1.5 * parseFloat(getComputedStyle(line).lineHeight);
+  return {text: line.textContent, wraps, isCut: right > box.getBoundingClientRect().right};
+})"""
+
+
+def test_a_transcript_wraps_its_messages_and_keeps_the_rows_of_its_tables_whole(phone, site):
+    home, paths = site
+    page = phone(FRONT_PAGE, width=390)
+    lines = []
+    for path in paths:
+        if 'class="terminal ' in (REAL / path).read_text("utf8"):
+            page.goto(home + path)
+            page.evaluate(UNFOLD_ALL)
+            lines += page.locator(".terminal .bookstitch-line").evaluate_all(LINES)
+    rows = [line for line in lines if len(re.split(" {2,}", line["text"].strip())) >= 3]
+    assert any("CALL charge" in row["text"] for row in rows)
+    assert [row["text"] for row in rows if row["wraps"]] == []
+    assert [line["text"] for line in lines if line["isCut"] and line not in rows] == []
 
 
 def test_a_wide_block_has_a_shadow_until_its_end_is_in_view(phone):
-    page = phone(f"{CHAPTERS}/02-the-one-rule.html")
+    page = phone(FIRST_WORKFLOW)
     block = page.locator(".bookstitch-more:visible").first.element_handle()
     assert "inset" in block.evaluate(SHADOW)
     block.evaluate("box => { box.scrollLeft = box.scrollWidth; }")
@@ -188,6 +228,18 @@ def test_no_button_moves_while_a_figure_plays(phone, path, name):
         figure.locator(shown_part).evaluate("part => scrollBy({top: part.getBoundingClientRect().top - 480, behavior: 'instant'})")
         assert moves_of_buttons(page, figure) == []
         assert figure.evaluate(BAD_LABELS) == []
+
+
+@pytest.mark.parametrize("width", WIDTHS)
+def test_the_page_stays_still_while_the_front_pages_figure_plays_a_kill(phone, width):
+    page = phone(f"{FRONT_PAGE}#two-shops?at=1450", width)
+    figure = start(page, "two-shops")
+    figure.locator(".live-picture").evaluate("picture => picture.scrollIntoView()")  # just below the header
+    first_top = page.evaluate("scrollY")
+    figure.get_by_role("button", name="Kill the machine").tap()
+    figure.get_by_text("Time has stopped.").wait_for()
+    assert figure.locator(".shop-bad").is_visible()
+    assert page.evaluate("scrollY") == first_top
 
 
 def start_other_figure(page, source):
@@ -295,6 +347,50 @@ def test_undo_takes_back_the_last_move_and_not_the_choice_of_a_node(phone):
     assert undo.is_disabled()
 
 
+@pytest.mark.parametrize(("path", "name"), [(BREAK_IT, "five-nodes"), (BREAK_IT, "case-1"), (ROUTING, "owner-dies")])
+def test_a_tap_on_a_nodes_name_chooses_it_wherever_it_stands(phone, path, name):
+    figure = start(phone(f"{path}#{name}?at=1000", width=390), name)
+    labels = figure.locator(".five-name").all()
+    assert len(labels) == 5 + 3  # the lanes and the replicas
+    for label in labels:
+        label.evaluate("label => label.scrollIntoView({block: 'start'})")  # clear of the buttons
+        label.tap()
+        expect(figure.locator("button[value=k]")).to_contain_text(f"Kill {label.inner_text()}")
+
+
+HOLD_PYTHON = """() => {
+  const worker = livePython.currentWorker(), held = [];
+  worker.postMessage = (message) => held.push(message);
+  window.releasePython = () => { delete worker.postMessage; held.forEach((message) => worker.postMessage(message)); };
+}"""
+
+
+@pytest.mark.parametrize("at_ms", [0, 1000, 15_000], ids=["before", "during", "after"])
+def test_a_slow_reset_says_so_and_start_can_be_tapped_meanwhile(phone, at_ms):
+    page = phone(f"{ROUTING}#owner-dies?at={at_ms}", width=390)
+    figure = start(page, "owner-dies")
+    page.evaluate(HOLD_PYTHON)
+    figure.get_by_role("button", name="Reset").tap()
+    expect(figure.get_by_role("status")).to_have_text("Starting …")
+    for _ in ("a tap", "an impatient second tap"):
+        figure.get_by_role("button", name="Start", exact=True).tap()
+    page.evaluate("releasePython()")
+    figure.get_by_role("button", name="Pause time").wait_for()
+    figure.get_by_text("The order is done.").wait_for()
+
+
+def test_each_tap_on_a_slow_undo_takes_back_one_move(phone):
+    page = phone(f"{FIGURE_PAGE}#rectangles?do=0wider.0wider")
+    figure = start(page, "rectangles")
+    page.evaluate(HOLD_PYTHON)
+    for _ in range(3):  # once too often
+        figure.get_by_role("button", name="Undo").tap()
+    figure.get_by_role("button", name="Narrower").tap()
+    page.evaluate("releasePython()")
+    figure.get_by_text("Rows of 4").wait_for()
+    assert figure.get_by_role("status").inner_text() == ""
+
+
 def test_a_link_to_a_moment_shows_the_button_that_plays_it_and_back_returns_to_the_text(phone):
     page = phone(BREAK_IT)
     link = page.get_by_role("link", name="the same three power cuts")
@@ -302,6 +398,28 @@ def test_a_link_to_a_moment_shows_the_button_that_plays_it_and_back_returns_to_t
     expect(page.get_by_role("button", name="Play what this link holds")).to_be_in_viewport(ratio=1)
     page.go_back()
     expect(link).to_be_in_viewport()
+
+
+def test_a_tap_leaves_no_tooltip(phone):
+    page = phone(FRONT_PAGE)
+    page.locator(".theme-switch-button:visible").tap()
+    page.locator(".tooltip").wait_for(state="attached")
+    assert not page.locator(".tooltip").is_visible()
+
+
+def test_the_search_box_has_one_outline(phone):
+    box = phone("search.html").locator(".bd-search:visible")
+    box.locator("input").tap()
+    assert box.evaluate(SHADOW) == "none"
+    assert box.locator("input").evaluate("field => getComputedStyle(field).outlineStyle") == "solid"
+
+
+def test_back_to_top_is_offered_only_where_the_top_is_out_of_sight(phone):
+    page = phone(FRONT_PAGE)
+    scroll = "top => new Promise(done => { addEventListener('scroll', done, {once: true}); scrollTo(0, top); })"
+    for top, is_offered in (3000, False), (2000, True), (100, False):
+        page.evaluate(scroll, top)
+        assert page.locator("#pst-back-to-top").is_visible() == is_offered, top
 
 
 # --- what a figure says
@@ -400,6 +518,29 @@ def test_a_cut_download_is_told_and_the_next_press_works(phone, connection, kind
     connection.doomed = None
     box.locator("button.primary").tap()
     box.locator(answer).first.wait_for()
+
+
+def test_a_linked_moment_outlasts_a_cut_download(phone, connection):
+    page = phone(FRONT_PAGE, home=connection.home)
+    page.get_by_role("link", name="killed five times").tap()
+    connection.doomed = "code.zip"
+    page.get_by_role("button", name="Play what this link holds").tap()
+    page.get_by_text(ADVICE).wait_for()
+    connection.doomed = None
+    figure = start(page, "two-shops")
+    assert figure.locator(".shop-kill").count() == 2 * 5
+
+
+def test_a_link_that_is_followed_while_python_loads_is_played(phone):
+    page = phone(FRONT_PAGE)
+    held_routes = []
+    page.context.route("**/live.json", lambda route: held_routes.append(route))
+    page.get_by_role("button", name="Kill it yourself").tap()
+    page.get_by_role("link", name="killed five times").tap()
+    while not held_routes:
+        page.wait_for_timeout(50)
+    held_routes[0].continue_()
+    expect(page.locator(".shop-kill")).to_have_count(2 * 5, timeout=START_MS)
 
 
 def test_a_stalled_download_fails_after_a_minute(phone, connection):
