@@ -376,7 +376,7 @@ def test_a_slow_reset_says_so_and_start_can_be_tapped_meanwhile(phone, at_ms):
         figure.get_by_role("button", name="Start", exact=True).tap()
     page.evaluate("releasePython()")
     figure.get_by_role("button", name="Pause time").wait_for()
-    figure.get_by_text("The order is done.").wait_for()
+    figure.get_by_text("and charged once").wait_for()
 
 
 def test_each_tap_on_a_slow_undo_takes_back_one_move(phone):
