@@ -11,14 +11,17 @@ from collections.abc import Sequence
 from durable.cluster.local import trace_events as events
 from durable.cluster.membership.member import NodeId
 from durable.cluster.routing.partitions import partition_of
+from durable.cluster.routing.ring import HashRing
 from durable.display.figure import Figure, esc, tag
+from durable.notebook import ring_picture
 from durable.notebook.film import drawing
 from durable.notebook.film.frames import Frame, News, Trace
 from durable.notebook.film.state import State, Work
 from durable.notebook.film.work_picture import STEPS_MAX, WorkPicture
 from durable.notebook.film.work_sentences import Narrator
 from durable.notebook.ring_arcs import Arc
-from durable.notebook.ring_picture import DOTS_MAX
+from durable.notebook.ring_picture import DOTS_MAX, Scene
+from durable.notebook.styles import in_order
 
 ROWS_MAX = 7
 SENTENCES_MAX = 4
@@ -104,7 +107,8 @@ class LiveFrame:
         """Draw the unfinished executions, and then the newest. ``believed_arcs`` go around the ring of elected owners."""
         state = self._state
         unfinished_names = [name for name, work in state.work.items() if not work.status]
-        unfinished_names.sort(key=lambda name: not self._has_moved(name))
+        moved_names = tuple(filter(self._has_moved, unfinished_names))
+        unfinished_names = list(dict.fromkeys([*moved_names, *unfinished_names]))
         chosen_names = set([*unfinished_names, *reversed(self._finished_names)][:ROWS_MAX])
         names = [name for name in state.work if name in chosen_names]  # in their first order, so that a row stays in its place
         work_count = len(state.work) + self._forgotten_count
@@ -112,8 +116,8 @@ class LiveFrame:
         trace = Trace(list(self._arrivals.values()), 0.0, self._virtual_nodes, self._partitions)
         picture = WorkPicture(trace, names, self._columns(names), omissions, state)
         on_ring = [*names, *unfinished_names[:DOTS_MAX]]
-        html = picture.draw(Frame(state, News("")), f"{len(unfinished_names):,} open", on_ring, believed_arcs)
-        return Figure(tag("style", STYLE) + tag("div", html, class_="film film-live"), "").html
+        frame = Frame(state, News("", moved_names[:ROWS_MAX]))  # the picture marks these
+        return _styled(picture.draw(frame, [f"{len(unfinished_names):,}", "unfinished"], on_ring, believed_arcs))
 
     def _has_moved(self, name: str) -> bool:
         work = self._state.work[name]
@@ -126,6 +130,16 @@ class LiveFrame:
         other_steps = sorted({attempt.step for work in works for attempt in work.attempts} - current_steps, reverse=True)
         room = max(STEPS_MAX - len(current_steps), 0)
         return sorted([*current_steps, *other_steps[:room]])
+
+
+def bare_ring(ring: HashRing) -> str:
+    """Draw a ring without work, as large as the picture of the work."""
+    nodes = in_order(ring.nodes)
+    return _styled(ring_picture.picture(Scene(ring, nodes, [str(len(nodes)), "on the ring"], focus=nodes)))
+
+
+def _styled(html: str) -> str:
+    return Figure(tag("style", STYLE) + tag("div", html, class_="film film-live"), "").html
 
 
 def _current_step(work: Work) -> events.Step:

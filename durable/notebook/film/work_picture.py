@@ -43,10 +43,10 @@ class WorkPicture:
     last_state: State
     """The state for which the table leaves room."""
 
-    def draw(self, frame: Frame, headline: str, on_ring: Sequence[str], outer_arcs: Sequence[Arc] = ()) -> str:
-        """Draw a frame, with ``headline`` inside the ring, and a dot for each execution of ``on_ring``."""
+    def draw(self, frame: Frame, headings: Sequence[str], on_ring: Sequence[str], outer_arcs: Sequence[Arc] = ()) -> str:
+        """Draw a frame, with ``headings`` inside the ring, and a dot for each execution of ``on_ring``."""
         state = frame.state
-        middle = [headline, "elected owners"]
+        middle = list(headings)
         if not all(map(state.owner, range(self.trace.partitions))):
             middle.append("grey: no owner")
         deaf_nodes = [node for node, peers in state.unheard_peers.items() if peers and len(peers) == len(state.processes) - 1]

@@ -183,3 +183,11 @@ def test_a_rumour_gains_an_arrow_with_each_hop_and_the_film_opens_on_its_last():
 def test_the_lane_of_a_failover_marks_the_kill():
     figure = film_of((events.Began, "node-1", "vase", PACK, 1), (events.ProcessChanged, "node-1", "killed")).failover()
     assert ">killed</text>" in figure.html
+
+
+def test_the_last_ring_of_gossip_is_that_of_a_running_node():
+    film = film_of(
+        (events.ProcessChanged, "node-1", "killed"),
+        *((events.ProcessChanged, node, state) for node in NODES[1:] for state in ("frozen", "running")),
+    )
+    assert re.findall(r"A hash ring: [^<]*?as (node-\d) sees", film.gossip().html)[-1] == "node-2"

@@ -25,7 +25,7 @@ def frame_of(*script):
 
 
 def rows(frame):
-    return dict(re.findall(r"<div>([^<]+)<small>(.*?)</small>", frame.picture([])))
+    return dict(re.findall(r"<div[^>]*>([^<]+)<small>(.*?)</small>", frame.picture([])))
 
 
 def finished_orders(count):
@@ -51,7 +51,7 @@ def test_an_order_that_has_moved_is_listed_among_many_open_ones():
     others = [(events.Accepted, "node-1", f"order-{number}", 0, 1) for number in range(50)]
     frame = frame_of(*others, (events.Began, "node-1", "vase", PACK, 1), (events.Owns, "node-2", partition_of("vase"), 2))
     assert rows(frame)["vase"] == "on node-2"
-    assert "51 open" in frame.picture([])
+    assert "A hash ring: 51 unfinished" in frame.picture([])
 
 
 def test_a_retried_order_is_open_again():
@@ -70,7 +70,7 @@ def test_a_zombie_does_not_bring_back_a_forgotten_order():
         (events.Ended, "node-1", "vase", PACK, "returned"),
     )
     assert "vase" not in rows(frame)
-    assert "0 open" in frame.picture([])
+    assert "A hash ring: 0 unfinished" in frame.picture([])
 
 
 def test_a_long_workflow_shows_its_current_step_and_keeps_few_attempts():
