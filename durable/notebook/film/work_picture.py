@@ -79,7 +79,7 @@ class WorkPicture:
             replicas = "".join(self._mark(node, look) for node, look in looks.items())
             rows.append([label, replicas, str(work.epoch), *(self._attempts(state, work, step) for step in self.steps)])
         keys = [tag("span", "&#160;", class_=f"film-mark {look}") + words for look, words in LEGEND.items()]
-        legend = "".join(tag("span", item) for item in ["A mark is a node that", *keys, *self.omissions])
+        legend = "".join(tag("span", item) for item in ["Each number is a node, which", *keys, *self.omissions])
         return tag("div", html_table(head, rows), class_="film-table film-work") + tag("div", legend, class_="durable-legend")
 
     def _column_heading(self, step: events.Step) -> str:

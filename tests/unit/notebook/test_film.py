@@ -11,6 +11,7 @@ from durable.cluster.local import trace_events as events
 from durable.cluster.membership.member import Member
 from durable.cluster.routing.partitions import PARTITIONS, partition_of
 from durable.notebook import Film, membership_timeline, table, tabs
+from durable.notebook.film import drawing
 
 pytest.importorskip("bookstitch.steps", reason="the extra `book` is not installed")
 
@@ -191,3 +192,9 @@ def test_the_last_ring_of_gossip_is_that_of_a_running_node():
         *((events.ProcessChanged, node, state) for node in NODES[1:] for state in ("frozen", "running")),
     )
     assert re.findall(r"A hash ring: [^<]*?as (node-\d) sees", film.gossip().html)[-1] == "node-2"
+
+
+def test_a_node_that_had_ended_before_the_film_gets_no_lane():
+    film = film_of((events.ProcessChanged, "node-2", "frozen"))
+    film._events.append(events.ProcessChanged(0, "node-1", "gone"))
+    assert drawing.troubled_nodes(film._trace()) == ["node-2"]
