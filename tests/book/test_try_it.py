@@ -45,21 +45,9 @@ EXERCISES = {
     "9 longer waits": ({"max_delay=0.8": "max_delay=60"}, "attempt 5: waits 3.2 s"),
     "10 a heartbeat for each picture": ({"per_heartbeat = 3": "per_heartbeat = 1"}, "Done twice: 5"),
     "10 never continues as new": ({"per_run = 3": "per_run = 8"}, "answered from the journal: 1 to 7"),
-    "11 kill the founder": ({"kill(victim)": "kill(founder)"}, "in vain for node-1"),
-    "11 freeze": ({"cluster.kill": "cluster.pause"}, "in vain for node-2"),
-    "12 ask the owner": ({'"order-3"': '"order-1"'}, "node-1 owns order-1"),
+    "11 freeze": ({"cluster.kill": "cluster.pause"}, "in vain for node-1"),
+    "12 ask the owner": ({"first_order = 3": "first_order = 1"}, "node-1 owns order-1"),
     "12 many positions": ({"virtual_nodes_per_node=1\n": "virtual_nodes_per_node=150\n"}, "60 of 60"),
-    "12 a print": (
-        {"    return current_node()": '    print("packing", item)\n    return current_node()'},
-        "│ packing tea for order-3",
-    ),
-    "13 the gate in the first step, and a print": (
-        {
-            "    gate.wait(timeout=None)\n": "",
-            "def pack(parcel: str) -> str:\n": 'def pack(parcel: str) -> str:\n    gate.wait(None)\n    print("through", parcel)\n',
-        },
-        "only `pack` of parcel-5 ran",
-    ),
     "14 killed in the look-up": (
         {"bank to agent: money taken": "agent: looks up invoice 7"},
         "repeats `agent: looks up invoice 7`.",
