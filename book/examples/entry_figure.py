@@ -28,7 +28,7 @@ async def first_entry() -> durable.JournalEntry:
 
 
 def fields() -> Figure:
-    logging.disable()  # the order's log line is no part of the figure
+    logging.disable()  # keeps the order's log line out of the figure
     with patch("bank.charge", return_value="payment-of-order-7"):  # the real bank would write a ledger
         entry = run(first_entry())
     rows = [(name, str(getattr(entry, name)), meaning) for name, meaning in MEANINGS.items()]

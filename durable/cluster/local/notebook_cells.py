@@ -1,4 +1,4 @@
-"""What a `LocalCluster` does about a notebook, whose cells run again and whose code changes under running nodes.
+"""A `LocalCluster` in a notebook, where cells run again and code changes while the nodes are running.
 
 A cluster belongs to the cell that started it, and ends when a later run of that cell starts a cluster. A node gets the notebook's
 definitions as they are when the node starts, and a submit gives a notice while a node has older ones.

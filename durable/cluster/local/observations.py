@@ -294,7 +294,7 @@ class Observations:
     def _watch(self, watcher: OnEvent) -> asyncio.Future[Any]:
         """Give a watcher the present state as events, and then every new event. The state is complete when the result is done."""
         now_s = asyncio.get_running_loop().time()
-        for node, process in self._processes.items():  # a node that is not running cannot speak for itself
+        for node, process in self._processes.items():  # from the last reports, since a paused or dead node can't describe itself
             watcher(Attached(now_s, node, tuple(process.members.values()), dict(process.owned)))
             watcher(Cut(now_s, node, self._unheard_peers(node)))
             if process.state != "running":

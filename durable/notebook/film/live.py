@@ -30,6 +30,8 @@ STYLE = drawing.STYLE + ".film-live .ring>div:first-child{flex:0 1 280px}.film-l
 
 
 class LiveFrame:
+    """Collects events with `add`, applies them with `catch_up`, and draws the resulting state."""
+
     def __init__(self, virtual_nodes: int, partitions: int) -> None:
         self._virtual_nodes = virtual_nodes
         self._partitions = partitions
@@ -47,7 +49,7 @@ class LiveFrame:
         self._new_events.append(event)
 
     def begin(self) -> None:
-        """Take the events so far for the first state, which is no news."""
+        """Apply the events so far without a sentence for them: they only describe the first state."""
         self.catch_up()
         self._news.clear()
 

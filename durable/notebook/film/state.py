@@ -105,7 +105,7 @@ class State:
         return all(rank(belief) < rank(member) for belief in beliefs if belief is not None)
 
     def knows(self, event: events.Stamped) -> bool:
-        """Whether the event is no news: a node describes itself and its running steps again for each new watcher."""
+        """Whether the state already holds this event. A node describes itself and its running steps again for each new watcher."""
         match event:
             case events.Attached():
                 return self.has_process(event.node)
@@ -148,7 +148,7 @@ class State:
         return {name: work for name, work in self.work.items() if work.partition == partition and not work.status}
 
     def add_work(self, workflow_id: str, node: NodeId) -> Work:
-        """Return the execution of which this node has spoken, and add it if it is new."""
+        """Return an execution that this node has reported, and add it if it is new."""
         partition = partition_of(workflow_id)
         return self.work.setdefault(workflow_id, Work(partition, epoch=self.claims[node].get(partition, 0)))
 

@@ -24,7 +24,7 @@ class Narrator:
     workflow_ids: Collection[str]
     """The executions that it speaks of."""
     members: Collection[NodeId]
-    """The nodes of which it tells what gossip believes."""
+    """The nodes that get a sentence when gossip changes its belief about them."""
     tells_every_step: bool
     """Whether a step's first attempt gets a sentence too. Beside a failure, that would only distract."""
 
