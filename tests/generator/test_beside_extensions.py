@@ -12,7 +12,6 @@ pytestmark = pytest.mark.slow
 
 PAGES = ("page", "chapter", "demo", "wrapped", "references")  # Sphinx 7 reads fewer than six pages in one process
 OPTIONS = """
-extensions += ["sphinx_proof", "sphinx_exercise"]
 html_theme = "furo"
 bookstitch_workers = 2
 bookstitch_saved = ["*.ipynb"]
@@ -44,8 +43,7 @@ def lesson(name, claim="It holds."):
 
 @pytest.fixture(scope="module")
 def course(tmp_path_factory):
-    for package in ("sphinx_proof", "sphinx_exercise", "furo"):
-        pytest.importorskip(package, reason=f"the package {package} is not installed")
+    pytest.importorskip("furo", reason="the package furo is not installed")
     course = Course(tmp_path_factory.mktemp("extensions"))
     configure_as_init(course, *PAGES)
     course.append("conf.py", OPTIONS)

@@ -204,8 +204,9 @@ def test_a_bibliography_and_its_citations_follow_edits_elsewhere(tmp_path):
     [
         ('extensions += ["sphinxcontrib.bibtex"]', False),
         ('extensions += ["sphinx_copybutton"]', False),
-        ('extensions += ["sphinx_design"]', True),
-        ('extensions.append("sphinx_design")', True),
+        ('extensions += ["sphinx_proof"]', False),
+        ('extensions += ["sphinx_reredirects"]', True),
+        ('extensions.append("sphinx_reredirects")', True),
         ('html_theme = "furo"', True),
     ],
 )

@@ -35,7 +35,6 @@ def book(tmp_path):
     book.page("genindex", "# Index")
     assert book.command("init", "--run").status == 0
     book.write("_toc.yml", pasted("numbered: true"))
-    book.paste_options("textbook", "sphinx_proof")
     book.build("-W")
     return book
 

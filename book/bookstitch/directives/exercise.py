@@ -14,6 +14,8 @@ the same Python that plays live figures.
 An exercise stops the build if its solution does not pass the check. So does one whose given program passes, or raises an error that
 the check does not explain, other than `NotImplementedError`.
 
+sphinx-exercise has a numbered `exercise`, which takes no `:title:`. So in a book with that extension, this option chooses ours.
+
 Limit: the build puts no time limit on a check.
 """
 
@@ -24,6 +26,7 @@ from typing import Any, ClassVar
 
 from docutils import nodes
 from docutils.parsers.rst import directives
+from sphinx_exercise.directive import ExerciseDirective
 
 from bookstitch.cell import Verdict
 from bookstitch.directives import programs
@@ -71,6 +74,21 @@ class Exercise(Running):
         if translations := catalog():
             return cached_call(self, "exercise", f"{programs.__name__}.tried_in_language", translations, *arguments, folder=folder)
         return cached_call(self, "exercise", f"{programs.__name__}.tried", *arguments, folder=folder)
+
+
+class ExerciseOfEitherKind(ExerciseDirective):  # type: ignore[misc]
+    """The `exercise` directive of a book that has sphinx-exercise."""
+
+    option_spec: ClassVar[dict[str, Any]] = ExerciseDirective.option_spec | Exercise.option_spec
+
+    def run(self) -> Any:
+        if "title" not in self.options:
+            self.options.setdefault("label", self.options.get("name", ""))  # as in Jupyter Book 2
+            return super().run()
+        if not self.arguments:
+            raise self.error("an exercise with :title: runs in the browser, and needs its folder's name after the directive's")
+        position = (self.lineno, self.content_offset, self.block_text)
+        return Exercise(self.name, self.arguments, self.options, self.content, *position, self.state, self.state_machine).run()
 
 
 def start_and_solution(exercise: str, folder: Path) -> list[str]:

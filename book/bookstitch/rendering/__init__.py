@@ -3,7 +3,7 @@
 `page_parser` reads a chapter. For a demo, `stitch` replaces the marker with one of the `boxes`, or with a card of the `gallery`.
 Both kinds go through `notebook_tokens`, and then through `renderer`, which gets help with:
 
-- outputs: `mime_types`, `alt_text`, `cell_figures`, `numbering`, `widget_nodes` and `line_wrapping`;
+- outputs: `mime_types`, `alt_text`, `cell_figures`, `subfigures`, `numbering`, `widget_nodes` and `line_wrapping`;
 - prose: `headings` and `blocks`;
 - addresses: `links`, `anchors`, and `copy_links` for a README.
 

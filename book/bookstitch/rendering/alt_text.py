@@ -13,6 +13,7 @@ from bookstitch.kernels.kernel_plots import DESCRIPTION
 from bookstitch.markup import Markup, tag
 from bookstitch.messages import translate
 from bookstitch.notebooks.cell_options import OPTIONS
+from bookstitch.rendering.subfigures import subcaptions_of
 
 TAKES_CAPTION = "bookstitch_takes_caption"  # on an image: whether the author has given it no alt text
 TEX_MARKUP = re.compile(r"\\(?:left|right|text|math[a-z]+|operatorname)(?![a-z])|\\[,;:!]|[\\{}]")
@@ -37,7 +38,7 @@ def on_resolved(_app: Sphinx, doctree: nodes.document, _docname: str) -> None:
     for caption in doctree.findall(nodes.caption):
         for image in caption.parent.findall(nodes.image):
             if image.get(TAKES_CAPTION):
-                image["alt"] = spoken_text(caption)
+                image["alt"] = " ".join(map(spoken_text, [caption, *subcaptions_of(image)])).strip() or image["alt"]
 
 
 def spoken_text(caption: nodes.Element) -> str:

@@ -2,6 +2,7 @@
 
 `extension` lists the events of a build in order. `chapters` finds the notebooks that are pages, and `myst_nb_pages` deals with
 those that are left to MyST-NB. `report` shows the progress, and `speedups` makes Sphinx quicker.
+`textbook_blocks` fits in the extensions for theorems and numbered exercises.
 
 `theme` and `language` set up the pages. `menu` tidies an adopted course's titles, `title_copies` gives them to the search and other
 links, and `sidebar` draws the menu.

@@ -82,5 +82,5 @@
     }
   }
 
-  for (const box of document.querySelectorAll(".exercise")) new Exercise(box);
+  for (const box of document.querySelectorAll(".exercise:not(.admonition)")) new Exercise(box);
 })();

@@ -1,7 +1,7 @@
 project = html_title = "Prime numbers"
 author = copyright = "Its author"
 language = "en"
-extensions = ["bookstitch", "sphinx_copybutton"]
+extensions = ["bookstitch", "sphinx_copybutton", "sphinx_design", "sphinx_proof", "sphinx_exercise"]
 exclude_patterns = [".*", "venv", "README.md"]
 html_theme = "sphinx_book_theme"
 copybutton_selector = "div.highlight pre:not(.cell_output *, .quiz *)"

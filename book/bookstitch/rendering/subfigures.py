@@ -1,0 +1,101 @@
+"""Arranges the panels of a figure in a grid, and gives them the letters (a), (b), and so on.
+
+A panel takes no number of its own. `{numref}` to its label shows the number of the figure around it, and its letter: "Fig. 3 (a)".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import chain, count, product, repeat
+from string import ascii_lowercase
+from typing import Any, NamedTuple
+
+from docutils import nodes
+from sphinx import addnodes
+from sphinx.application import Sphinx
+from sphinx.util.nodes import clean_astext, make_refnode
+
+from bookstitch.rendering.links import ancestors
+from bookstitch.stitching.build_state import page_of
+
+LETTER = "bookstitch_letter"  # on the node of a panel that has one, such as "(a)"; its last child is then its caption
+
+
+class Panel(NamedTuple):
+    content: list[nodes.Node]
+    caption: list[nodes.Node]  # inline nodes; may be empty
+    label: str  # may be empty
+
+
+def arrange(document: nodes.document, panels: list[Panel], columns: int) -> nodes.Element:
+    """Return a grid to put into a numbered figure. A panel gets a letter if it has a caption or a label."""
+    return arrange_in_rows(document, panels, [columns])
+
+
+def arrange_in_rows(document: nodes.document, panels: list[Panel], row_lengths: list[int]) -> nodes.Element:
+    """Return a grid whose rows have these numbers of columns. Further rows are like the last."""
+    letters = ("".join(letter) for length in count(1) for letter in product(ascii_lowercase, repeat=length))
+    boxes = [make_box(document, panel, next(letters) if panel.caption or panel.label else "") for panel in panels]
+    grid = div("bookstitch-panels")
+    lengths = chain(row_lengths, repeat(row_lengths[-1]))
+    while boxes:
+        length = max(next(lengths), 1)
+        gaps = [div("bookstitch-gap") for _ in range(length - len(boxes))]  # they keep the last panels as narrow as the others
+        grid += div("bookstitch-panel-row", [*boxes[:length], *gaps])
+        del boxes[:length]
+    return grid
+
+
+def div(class_name: str, children: Iterable[nodes.Node] = ()) -> nodes.Element:
+    return nodes.container("", *children, classes=[class_name], is_div=True)  # or else Bootstrap's class `container` would pad it
+
+
+def make_box(document: nodes.document, panel: Panel, letter: str) -> nodes.Element:
+    box = div("bookstitch-panel", panel.content)
+    if letter:
+        box[LETTER] = f"({letter})"
+        box += nodes.paragraph("", f"{box[LETTER]} ", *panel.caption, classes=["bookstitch-subcaption"])
+    if panel.label:
+        box["names"].append(nodes.fully_normalize_name(panel.label))
+        document.note_explicit_target(box, box)
+    return box
+
+
+def subcaptions_of(node: nodes.Element) -> list[Any]:
+    """Return the captions of the panels that a node is in."""
+    return [box[-1] for box in ancestors(node) if LETTER in box]
+
+
+def figure_around(box: nodes.Element) -> nodes.Element | None:
+    return next((node for node in ancestors(box) if isinstance(node, nodes.figure) and node["ids"]), None)
+
+
+def on_read(app: Sphinx, doctree: nodes.document) -> None:
+    """Give each panel's label a title, for `{ref}`, and its figure's number, so that a page that cites it follows a change."""
+    env = app.env
+    for name, box_id in doctree.nameids.items():
+        box = doctree.ids.get(box_id)
+        if box is not None and LETTER in box:
+            env.domaindata["std"]["labels"][name] = (env.docname, box_id, clean_astext(box[-1]).strip())
+            if figure := figure_around(box):
+                page_of(env).first_ids[box_id] = figure["ids"][0]
+
+
+def resolve_number(app: Sphinx, env: Any, reference: addnodes.pending_xref, written_text: nodes.Element) -> nodes.Element | None:
+    """Return the link for a `{numref}` to a panel, which Sphinx has found no number for."""
+    labels = env.get_domain("std")
+    if reference["reftype"] != "numref" or reference["reftarget"] not in labels.anonlabels:
+        return None
+    docname, box_id = labels.anonlabels[reference["reftarget"]]
+    box = env.get_doctree(docname).ids[box_id]
+    figure = figure_around(box)
+    if LETTER not in box or figure is None:
+        return None
+    kind = labels.get_enumerable_node_type(figure)
+    figure_number = env.toc_fignumbers.get(docname, {}).get(kind, {}).get(figure["ids"][0])
+    if not figure_number:
+        return None
+    number = f"{'.'.join(map(str, figure_number))} {box[LETTER]}"
+    template = written_text.astext() if reference["refexplicit"] else env.config.numfig_format[kind]
+    text = nodes.inline("", template.replace("%s", number).replace("{number}", number), classes=["std", "std-numref"])
+    return make_refnode(app.builder, reference["refdoc"], docname, box_id, text)

@@ -1,0 +1,35 @@
+"""Keeps sphinx-proof and sphinx-exercise from changing the pages that do not use them, since `init` and `new` turn both on."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from sphinx.application import Sphinx
+from sphinx.config import Config
+from sphinx_proof.domain import ProofDomain
+
+STYLE_SHEETS = {  # for each extension, its style sheet and the start of a block that needs it
+    "sphinx_proof": ("_static/proof.css", re.compile(r'<div class="proof\b')),
+    "sphinx_exercise": ("_static/exercise.css", re.compile(r'<div class="(exercise|solution)\b[^"]*\badmonition')),
+}
+
+
+class TheoremDomain(ProofDomain):  # type: ignore[misc]
+    """sphinx-proof's domain, which would make Sphinx read all pages in one process."""
+
+    def merge_domaindata(self, _docnames: object, _other_data: object) -> None:
+        """The domain has no data: the extension keeps its labels elsewhere, and merges them."""
+
+
+def on_config(app: Sphinx, _config: Config) -> None:
+    if app.registry.domains.get(ProofDomain.name) is ProofDomain:
+        app.add_domain(TheoremDomain, override=True)
+
+
+def on_page(app: Sphinx, _docname: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
+    """Leave out the style sheet of blocks that a page lacks. It would also colour a lesson's own `<div class="example">`."""
+    for extension, (file_name, block) in STYLE_SHEETS.items():
+        if extension in app.extensions and not block.search(context.get("body", "")):
+            sheets = context.get("css_files", [])  # Sphinx fills this list anew for each page
+            sheets[:] = [sheet for sheet in sheets if getattr(sheet, "filename", sheet) != file_name]
