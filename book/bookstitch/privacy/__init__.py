@@ -16,6 +16,7 @@ from bookstitch import git
 from bookstitch.config.patterns import longest_match
 from bookstitch.config.settings import Settings
 from bookstitch.files import behind_links, is_inside
+from bookstitch.notebooks import qmd
 from bookstitch.notebooks.cell_options import hides_code
 from bookstitch.notebooks.discovery import NOTEBOOK_SIGNS, is_notebook, load
 
@@ -27,9 +28,8 @@ GRADING = "it is students' work, or serves to grade it"
 OUTSIDE = "it lies outside the book"
 IGNORED = "git ignores it"
 HIDDEN = "it is hidden"
-HIDDEN_CODE = "Quarto's switches hide its code"  # Quarto publishes no source, so the author counts on that
+HIDDEN_CODE = "Quarto hides a part of it"  # Quarto publishes no source, so the author counts on that
 
-SIGN_OF_HIDDEN_CODE = re.compile(rb"(?:echo|include)\W+(?i:false)")
 EDITORS_COPY = re.compile(r".*(~|\.orig)|#.*#")  # of a file that may be private, or have a solution
 STUDENTS_WORK = {"submitted", "autograded", "submissions", "gradebook.db"}
 NBGRADER_FOLDERS = {"feedback", "solution", "source_with_tests", "exchange"}  # these lie beside `source`
@@ -64,14 +64,22 @@ def why_private(settings: Settings, paths: Iterable[Path], *, as_pages: bool = F
 
 
 def has_secret_code(settings: Settings, path: Path) -> bool:
-    """Whether a file is a notebook whose switches hide code, or seem to if it is unreadable, and is not listed as public."""
-    may_be_notebook = path.suffix in (".ipynb", *NOTEBOOK_SIGNS) and os.path.isfile(path) and os.access(path, os.R_OK)
-    if not may_be_notebook or not SIGN_OF_HIDDEN_CODE.search(path.read_bytes()) or is_public_by_choice(settings, path):
+    """Whether Quarto would hide a part of a file, or may do so if the file is unreadable, and it is not listed as public."""
+    may_be_page = path.suffix in (".ipynb", *NOTEBOOK_SIGNS) and os.path.isfile(path) and os.access(path, os.R_OK)
+    if not may_be_page or is_public_by_choice(settings, path):
         return False
+    text = path.read_text("utf8", "replace")
+    is_quarto = qmd.is_quarto_page(path)  # its switches may stand in other files
+    if not (is_quarto or qmd.SIGN_OF_HIDDEN_CODE.search(text)):
+        return False
+    if not is_notebook(path):
+        return is_quarto and qmd.hides_prose(text)
     try:
-        return is_notebook(path) and hides_code(load(path, upgrade=True))
+        notebook = load(path, upgrade=True)
     except (OSError, ValueError):
         return True
+    prose = [cell["source"] for cell in notebook["cells"] if is_quarto and cell["cell_type"] == "markdown"]
+    return hides_code(notebook) or any(map(qmd.hides_prose, prose))
 
 
 def home_folders(settings: Settings) -> list[Path]:

@@ -28,6 +28,7 @@ from bookstitch.assignments.regions import code_before_mark
 from bookstitch.caching.fingerprints import digest
 from bookstitch.config.settings import Settings
 from bookstitch.files import is_inside, write_atomically
+from bookstitch.notebooks import qmd
 from bookstitch.notebooks.discovery import Notebook, empty_notebook, is_notebook, load, read_notebook
 from bookstitch.notebooks.results import Result, prepare_notebook, with_outputs
 from bookstitch.widgets.trees import FINDINGS
@@ -221,6 +222,8 @@ def text_of(demo: Notebook, content: dict[str, Any]) -> str:
 def file_text(content: dict[str, Any], suffix: str) -> str:
     if suffix == ".ipynb":
         return json.dumps(content, indent=1, default=str) + "\n"
+    if suffix == ".qmd":
+        return qmd.write(content)
     import jupytext
 
     return str(jupytext.writes(nbformat.from_dict(content), "md:myst" if suffix == ".md" else {"extension": suffix}))

@@ -1,69 +1,89 @@
-"""Reads the divs of Pandoc and Quarto, such as `::: {.callout-note}`. `rendering.blocks` shows them."""
+"""Reads the divs of Pandoc and Quarto, such as `::: {.callout-note}`. `rendering.blocks` shows them.
+
+A div may open in one cell and close in a later one, around code. So each line of colons is first read as a token of its own, and
+`nest` pairs those tokens once all cells have been read.
+"""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator, Mapping
+from functools import cache
 from typing import Any
 
 from markdown_it import MarkdownIt
-from markdown_it.rules_block import StateBlock
+from markdown_it.rules_block import StateBlock, html_block
+from markdown_it.rules_core import StateCore
+from markdown_it.token import Token
+from mdit_py_plugins.colon_fence import colon_fence_plugin
 
-DIV_OPENING = re.compile(r":::+\s*(?P<attributes>\{\s*(?:[.#}]|[\w-]+=).*|callout\b.*)")
+OPENING = re.compile(r":::+\s*(?P<attributes>\{\s*(?:[.#}]|[\w-]+=).*|callout\b.*)")
+OPENING_IN_QUARTO = re.compile(rf"{OPENING.pattern[:-1]}|[\w-]+[\s:]*$)")  # elsewhere, `::: name` is a block of MyST
+CLOSING = re.compile(":::+")
 ATTRIBUTE = re.compile(r"""(?P<name>[.#]?[\w-]+)(?:=(?:"(?P<double>[^"]*)"|'(?P<single>[^']*)'|(?P<bare>[^\s}]*)))?""")
-CODE_OR_COLONS = re.compile(r"^(```+|~~~+)(?s:.*?)^\1|^(?P<colons>:::.*)", re.MULTILINE)
+CONDITION = re.compile("when-|unless-|content-(hidden|visible)$")
+MACRO = re.compile(r"\\(?:(?:re)?newcommand|providecommand|def|DeclareMathOperator)\b")
+IS_QUARTO = "bookstitch_is_quarto"  # in a parser's options: it reads a page of Quarto's
+OPEN_COUNT = "bookstitch_open_divs"  # in a parser's environment, which the cells of a notebook share
+CELL_END = "nb_cell_markdown_close"
+PAGE_END = "nb_finalise"
+INTERRUPTS = ["paragraph", "reference", "blockquote", "list"]
 
 
 def divs_plugin(parser: MarkdownIt) -> None:
     """Read Pandoc's divs. Unlike MyST's blocks, they nest without longer fences."""
-    parser.block.ruler.after("code", "div", read_div, {"alt": ["paragraph", "reference", "blockquote", "list"]})
+
+    def nest_all(state: StateCore) -> None:
+        state.tokens = nest(state.tokens)
+        state.env.pop(OPEN_COUNT, None)
+
+    parser.block.ruler.after("code", "div", read_colons, {"alt": INTERRUPTS})
+    parser.block.ruler.at("html_block", read_html, {"alt": INTERRUPTS[:3]})
+    parser.core.ruler.push("nest_divs", nest_all)  # MyST-NB runs the rules after `inline` once, for all cells
 
 
-def read_div(state: StateBlock, first_line: int, end_line: int, silent: bool) -> bool:
-    opening = DIV_OPENING.match(text_of_line(state, first_line))
-    if not opening or state.is_code_block(first_line):
+def read_colons(state: StateBlock, line: int, _end_line: int, silent: bool) -> bool:
+    if not state.src.startswith(":::", state.bMarks[line] + state.tShift[line]) or state.is_code_block(line):
+        return False
+    text = state.src[state.bMarks[line] : state.eMarks[line]].strip()
+    opening = (OPENING_IN_QUARTO if state.md.options.get(IS_QUARTO) else OPENING).match(text)
+    open_count = state.env.get(OPEN_COUNT, 0)
+    if not opening and not (open_count and CLOSING.fullmatch(text)):
         return False
     if not silent:
-        body_end, state.line = end_of_div(state, first_line, end_line)
-        token = state.push("div", "div", 0)
-        token.info = opening["attributes"]
-        token.content = state.getLines(first_line + 1, body_end, state.sCount[first_line], False)
-        token.map = [first_line, state.line]
+        token = state.push("div_opening" if opening else "div_closing", "div", 0)
+        token.info = opening["attributes"] if opening else ""
+        token.map = [line, line + 1]
+        state.env[OPEN_COUNT] = open_count + (1 if opening else -1)
+        state.line = line + 1
     return True
 
 
-def end_of_div(state: StateBlock, first_line: int, end_line: int) -> tuple[int, int]:
-    """Return the line after a div's body, and the line after the div. They are equal if nothing closes it."""
-    depth = 1
-    code_fence = ""
-    for line in range(first_line + 1, end_line):
-        text = text_of_line(state, line)
-        if text and state.sCount[line] < state.blkIndent:  # the list item around it has ended
-            return line, line
-        if code_fence:
-            code_fence = "" if text.startswith(code_fence) else code_fence
-        elif fence := re.match(r"```++(?!.*`)|~~~+", text):
-            code_fence = fence[0]
-        elif text.startswith(":::"):
-            depth += 1 if text.strip(":") else -1
-            if not depth:
-                return line, line + 1
-    return end_line, end_line
+def read_html(state: StateBlock, first_line: int, end_line: int, silent: bool) -> bool:
+    """End a block of HTML where a div opens or closes, unless it is a comment. CommonMark would go on to a blank line."""
+    if not html_block(state, first_line, end_line, silent):
+        return False
+    if silent or state.tokens[-1].content.lstrip().startswith("<!--"):
+        return True
+    div_lines = (line for line in range(first_line + 1, state.line) if read_colons(state, line, end_line, True))
+    state.tokens.pop()
+    return html_block(state, first_line, next(div_lines, end_line), False)
 
 
-def text_of_line(state: StateBlock, line: int) -> str:
-    return state.src[state.bMarks[line] : state.eMarks[line]].strip()
-
-
-def attributes_of(opening: str) -> dict[str, str]:
-    """Return a div's attributes. A class has an empty value, and so has an id, which keeps its `#`."""
+def attributes_of(text: str) -> dict[str, str]:
+    """Return Pandoc's attributes. A class has an empty value, and so has an id, which keeps its `#`."""
     return {
         match["name"].removeprefix("."): match["double"] or match["single"] or match["bare"] or ""
-        for match in ATTRIBUTE.finditer(opening)
+        for match in ATTRIBUTE.finditer(text)
     }
 
 
-def is_hidden(attributes: dict[str, str]) -> bool:
-    """Whether Quarto keeps a div out of a site that is built without a profile. Such a div may hold an answer."""
+def label_in(attributes: Mapping[str, str]) -> str:
+    return next((name[1:] for name in attributes if name.startswith("#")), "")
+
+
+def is_hidden(attributes: Mapping[str, str]) -> bool:
+    """Whether Quarto keeps a div or a span out of a site that is built without a profile. It may hold an answer."""
 
     def holds(condition: str) -> bool:
         is_match = condition.endswith("-format") and attributes[condition].startswith("html")
@@ -73,27 +93,79 @@ def is_hidden(attributes: dict[str, str]) -> bool:
     return "hidden" in attributes or ("content-hidden" if applies else "content-visible") in attributes
 
 
-def continue_across_cells(cells: list[Any]) -> None:
-    """Hide or fold the cells that lie in a hidden or folded div of an earlier cell. Each cell's Markdown is read on its own."""
-    open_divs: list[tuple[int, str]] = []  # the index of each one's cell, and its opening line
-    for index, cell in enumerate(cells):
-        if cell["cell_type"] != "markdown":
-            continue
-        for line in [match["colons"].strip() for match in CODE_OR_COLONS.finditer(cell["source"]) if match["colons"]]:
-            if line.strip(":"):
-                open_divs.append((index, line))
-            elif open_divs:
-                opening_index, opening = open_divs.pop()
-                enclose(cells[opening_index + 1 : index + 1], opening)
+def nest(tokens: list[Token]) -> list[Token]:
+    """Return the tokens with each div around its content. Of a hidden div, only its macros are left."""
+    ends = ends_of_divs(tokens)
+
+    def nested(index: int, end: int) -> Iterator[Token]:
+        while index < end:
+            token = tokens[index]
+            next_index = min(ends.get(index, index + 1), end)
+            if token.type == "div_opening":
+                yield from enclosed(token, list(nested(index + 1, next_index)))
+            elif token.type != "div_closing":
+                yield token
+            index = next_index
+
+    return list(nested(0, len(tokens)))
 
 
-def enclose(cells: list[Any], opening: str) -> None:
-    if not DIV_OPENING.match(opening):
+def ends_of_divs(tokens: list[Token]) -> dict[int, int]:
+    """Return the position after each div, by the position of its opening."""
+    ends = {}
+    openings: list[int] = []
+    for index, token in enumerate(tokens):
+        while openings and token.level < tokens[openings[-1]].level:  # the list item around the div has ended
+            ends[openings.pop()] = index
+        if token.type == "div_opening":
+            openings.append(index)
+        elif token.type == "div_closing" and openings:
+            opening = openings.pop()  # if the colons are indented, they lie in a list, which the div takes whole
+            ends[opening] = 1 + next(last for last in range(index, len(tokens)) if tokens[last].level <= tokens[opening].level)
+    for opening in openings:  # nothing closes these; Quarto would hide all the rest
+        limits = (PAGE_END,) if is_hidden(attributes_of(tokens[opening].info)) else (CELL_END, PAGE_END)
+        ends[opening] = next((end for end in range(opening, len(tokens)) if tokens[end].type in limits), len(tokens))
+    return ends
+
+
+def enclosed(opening: Token, content: list[Token]) -> list[Token]:
+    attributes = attributes_of(opening.info)
+    if is_hidden(attributes):
+        formulas = [leaf for token in content for leaf in token.children or [token] if leaf.tag == "math"]
+        macros = [opening.copy(type="math_block", content=formula.content) for formula in formulas if MACRO.search(formula.content)]
+        return macros or [opening.copy(type="hidden_div")]
+    if attributes and all(map(CONDITION.match, attributes)):  # its headings are those of sections
+        return content
+    for token in content:
+        token.level += 1
+    return [opening.copy(type="div_open", nesting=1), *content, opening.copy(type="div_close", nesting=-1)]
+
+
+def tokens_of(cells: list[Any], parser: MarkdownIt) -> list[Token]:
+    """Return a notebook's tokens without MyST-NB. A cell that is not Markdown is one token, which has the `cell` in its meta."""
+    tokens: list[Token] = []
+    environment: dict[str, Any] = {}
+    with parser.reset_rules():
+        parser.disable("nest_divs")
+        for cell in cells:
+            if cell["cell_type"] == "markdown":
+                tokens += [*parser.parse(cell["source"], environment), Token(CELL_END, "", 0)]
+            else:
+                tokens.append(Token(f"nb_cell_{cell['cell_type']}", "", 0, meta={"cell": cell}))
+    return nest(tokens)
+
+
+def remove_hidden_cells(cells: list[Any]) -> None:
+    """Tag the code cells in a hidden div, so that neither their outputs nor their widgets reach the page."""
+    if not any(":::" in cell["source"] for cell in cells):
         return
-    attributes = attributes_of(opening)
+    shown_cells = {id(token.meta.get("cell")) for token in tokens_of(cells, plain_parser())}
     for cell in cells:
-        if cell["cell_type"] == "markdown":
-            cell["source"] = f"{opening}\n{cell['source']}"
-        elif is_hidden(attributes) or attributes.get("collapse") == "true":
+        if cell["cell_type"] == "code" and id(cell) not in shown_cells:
             metadata = cell.setdefault("metadata", {})
-            metadata["tags"] = [*metadata.get("tags", []), "remove-cell" if is_hidden(attributes) else "hide-cell"]
+            metadata["tags"] = [*metadata.get("tags", []), "remove-cell"]
+
+
+@cache
+def plain_parser() -> MarkdownIt:
+    return MarkdownIt("commonmark", {IS_QUARTO: True}).use(colon_fence_plugin).use(divs_plugin).disable("inline")

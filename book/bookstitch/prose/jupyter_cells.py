@@ -9,7 +9,7 @@ from typing import Any
 
 import yaml
 
-from bookstitch.prose.divs import continue_across_cells
+from bookstitch.prose.divs import remove_hidden_cells
 from bookstitch.prose.jupyter_markdown import space_headings
 
 IS_EXCERPT = "bookstitch_excerpt"  # in a cell's metadata: a directive has chosen what the page shows of it
@@ -29,7 +29,7 @@ RAW_CELLS = {
 
 def convert_cells(cells: list[Any], nbformat_minor: int | None) -> None:
     convert_front_matter(cells)
-    continue_across_cells(cells)
+    remove_hidden_cells(cells)
     for cell in cells:
         if cell["cell_type"] == "raw":
             convert_raw_cell(cell)

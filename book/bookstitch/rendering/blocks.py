@@ -10,40 +10,131 @@ from docutils import nodes
 from markdown_it.tree import SyntaxTreeNode
 from myst_parser.mdit_to_docutils.base import token_line
 from sphinx.locale import admonitionlabels
+from sphinx_design.shared import create_component
 
-from bookstitch.prose.divs import attributes_of, is_hidden
+from bookstitch.messages import translate
+from bookstitch.prose.divs import CONDITION, attributes_of, label_in
+from bookstitch.rendering import floats
 
-MACROS = re.compile(r"\s*\$\$?\s*\\(?:(?:re)?newcommand|def|DeclareMathOperator)[^$]*\$\$?\s*")  # they show nothing
-OPENING_HEADING = re.compile(r"\s*#{1,6} +(?P<text>.*)")
+# Quarto's prefixes of labels
+THEOREMS = {"thm": "theorem", "lem": "lemma", "cor": "corollary", "prp": "proposition", "cnj": "conjecture"}
+THEOREMS |= {"def": "definition", "exm": "example", "alg": "algorithm", "rem": "remark"}
+CALLOUTS = ("nte", "tip", "wrn", "imp", "cau")
+DIRECTIVE_BY_PREFIX = {"exr": "exercise", **{prefix: f"prf:{kind}" for prefix, kind in THEOREMS.items()}}
+MARGIN_CLASSES = {"column-margin", "aside"}
 
 
-def render_div(renderer: Any, token: SyntaxTreeNode) -> None:
-    """A callout is an admonition, and any other div shows its title and its body."""
-    attributes = attributes_of(token.info)
-    line = token_line(token, 0)
-    if is_hidden(attributes) and not MACROS.fullmatch(token.content):
-        renderer.mention(f"left out the block {token.info}, as Quarto does; the download still has it", line)
-        return
-    for anchor in (name[1:] for name in attributes if name.startswith("#")):
-        renderer.current_node += nodes.raw("", f'<span id="{html.escape(anchor)}"></span>', format="html")
-    title = attributes.get("title", "")
-    body = token.content
-    kinds = [name.removeprefix("callout-") for name in attributes if name.startswith("callout")]
-    if not kinds or not body.strip():
-        render_title(renderer, title, line)
-        render_body(renderer, nodes.container(is_div=True), body, line)
-        return
-    if not title and (heading := OPENING_HEADING.match(body)):
-        title = heading["text"]
-        body = "\n" * heading[0].count("\n") + body[heading.end() :]
-    kind = kinds[0] if kinds[0] in admonitionlabels else "note"
-    title_node = nodes.title()
-    with renderer.current_node_context(title_node):
-        renderer.nested_render_text(title or str(admonitionlabels[kind]), line - 1, inline=True)
-    callout = nodes.admonition("", title_node, classes=[kind])
-    render_body(renderer, callout, body, line)
+def render_div(renderer: Any, div: SyntaxTreeNode) -> None:
+    attributes = attributes_of(div.info)
+    label = label_in(attributes).lower()
+    directive = DIRECTIVE_BY_PREFIX.get(label.partition("-")[0])
+    kind, title = callout_of(attributes)
+    if floats.is_float(div):
+        floats.render_float(renderer, div)
+    elif directive and renderer.is_directive(directive):
+        render_theorem(renderer, div, directive, label)
+    elif label == "refs" and renderer.is_directive("bibliography"):
+        renderer.current_node += renderer.run_directive("bibliography", "", "", token_line(div, 0))
+    elif "panel-tabset" in attributes and renderer.is_directive("tab-set"):
+        render_tabs(renderer, div)
+    elif kind and div.children:
+        render_callout(renderer, div, kind, title)
+    else:
+        if directive or "panel-tabset" in attributes:
+            renderer.name_unsupported(f"{div.info} without sphinx_design, sphinx_proof and sphinx_exercise in `extensions`", div)
+        render_plain(renderer, div)
+
+
+def callout_of(attributes: dict[str, str]) -> tuple[str, str]:
+    """Return the kind of admonition that shows a div, and the title that it has by default. Both are empty for other divs."""
+    for name in attributes:
+        if name.startswith("callout"):
+            kind = name.removeprefix("callout-") if name.removeprefix("callout-") in admonitionlabels else "note"
+            return kind, str(admonitionlabels[kind])
+        if name == "proof":
+            return name, translate("Proof")
+        if name == "remark":
+            return "note", translate("Remark")
+        if name == "solution" or name.startswith("#sol-"):
+            return "hint", translate("Solution")
+    return "", ""
+
+
+def take_title(div: SyntaxTreeNode) -> str:
+    """Return the Markdown of a div's title, which is an attribute, or else the heading that opens it."""
+    attributes = attributes_of(div.info)
+    title = attributes.get("title") or attributes.get("name", "")
+    blocks = [child for child in div.children if child.type not in ("myst_target", "nb_cell_markdown")]
+    if title or not blocks or blocks[0].type != "heading":
+        return title
+    div.children.remove(blocks[0])
+    return blocks[0].children[0].content
+
+
+def render_callout(renderer: Any, div: SyntaxTreeNode, kind: str, default_title: str) -> None:
+    attributes = attributes_of(div.info)
+    title = nodes.title()
+    with renderer.current_node_context(title):
+        renderer.nested_render_text(take_title(div) or default_title, token_line(div, 1) - 1, inline=True)
+    if label := label_in(attributes):
+        add_anchor(renderer, label, title.astext())
+    callout = nodes.admonition("", title, classes=[kind])
+    with renderer.current_node_context(callout, append=True):
+        renderer.render_children(div)
     if attributes.get("collapse") == "true":
         fold(callout, kind)
+
+
+def render_theorem(renderer: Any, div: SyntaxTreeNode, directive: str, label: str) -> None:
+    """The directive gets no text, since the body may hold cells. It ends in the node for its content."""
+    theorems = renderer.run_directive(directive, take_title(div), f":label: {label}", token_line(div, 0))
+    renderer.current_node += theorems
+    body = nodes.container(is_div=True)  # directly in the directive's section, a heading would begin a section of the page
+    (theorems[0][-1] if theorems else renderer.current_node).append(body)  # sphinx-exercise refuses a label that is taken
+    with renderer.current_node_context(body):
+        renderer.render_children(div)
+
+
+def render_tabs(renderer: Any, div: SyntaxTreeNode) -> None:
+    """Each heading of the first one's level begins a tab."""
+    tabs = create_component("tab-set", classes=["sd-tab-set"])
+    tab_level = next((child.tag for child in div.children if child.type == "heading"), None)
+    content = renderer.current_node
+    for child in div.children:
+        if child.type == "heading" and child.tag == tab_level:
+            name = nodes.rubric(classes=["sd-tab-label"])
+            with renderer.current_node_context(name):
+                renderer.render_children(child)
+            content = create_component("tab-content", classes=["sd-tab-content"])
+            tabs += create_component("tab-item", classes=["sd-tab-item"], children=[name, content], selected=False)
+        else:
+            content += floats.nodes_of(renderer, [child])
+    if tabs.children:
+        renderer.current_node += tabs
+
+
+def render_plain(renderer: Any, div: SyntaxTreeNode) -> None:
+    """Show a div's title and its body, in columns or in the margin if it asks for that."""
+    attributes = attributes_of(div.info)
+    line = token_line(div, 0)
+    if label := label_in(attributes):
+        add_anchor(renderer, label, attributes.get("title", ""))
+    render_title(renderer, attributes.get("title", ""), line)
+    classes = [name for name, value in attributes.items() if not value and not name.startswith("#") and not CONDITION.match(name)]
+    is_in_margin = not MARGIN_CLASSES.isdisjoint(classes)
+    if renderer.is_quarto and not is_in_margin and (styles := [name for name in classes if name not in ("columns", "column")]):
+        renderer.mention(f"shows the block .{styles[0]} without a style of its own", line)
+    renderer.current_node += nodes.container("", *floats.body_of(renderer, div), classes=["margin"] * is_in_margin, is_div=True)
+
+
+def add_anchor(renderer: Any, label: str, title: str) -> None:
+    """With a title, `@label` can show that. Sphinx itself knows the titles only of sections and figures."""
+    anchor = nodes.raw("", f'<span id="{html.escape(label)}"></span>', format="html")
+    renderer.current_node += anchor
+    if title:
+        renderer.document.ids[label] = anchor
+        env = renderer.links.env
+        env.get_domain("std").note_hyperlink_target(label.lower(), env.docname, label, title)
 
 
 def fold(callout: nodes.Element, kind: str) -> None:

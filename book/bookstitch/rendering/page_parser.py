@@ -23,6 +23,7 @@ from myst_parser.config.main import TopmatterReadError, read_topmatter
 from bookstitch.assignments.public_version import is_assignment
 from bookstitch.messages import translate
 from bookstitch.names import title_from_name
+from bookstitch.notebooks import qmd
 from bookstitch.notebooks.discovery import Notebook, empty_notebook, is_notebook, parse_notebook
 from bookstitch.notebooks.results import Result
 from bookstitch.privacy.public import SIGNS_OF_MARKS, public_notebook
@@ -76,7 +77,16 @@ def parse_markdown(document: nodes.document, page: Notebook, text: str) -> None:
     metadata: dict[str, Any] = {}
     with suppress(TopmatterReadError):  # the renderer reports it
         metadata = read_topmatter(text) or {}
-    parser = markdown_parser(with_own_options(document, document.settings.env.myst_config, metadata), as_in_jupyter=False)
+    env = document.settings.env
+    is_quarto = qmd.is_quarto_page(page.path)
+    if is_quarto:
+        if "{{<" in text:  # it quotes other files
+            env.note_reread()
+        try:
+            text = qmd.filled_in(text, page.path, metadata)
+        except ValueError as error:
+            raise BookError([f"{page.key}: {error}"]) from error
+    parser = markdown_parser(with_own_options(document, env.myst_config, metadata), as_in_jupyter=is_quarto)
     parser.renderer.begin(Links(document, page))
     tokens = jupyter_markdown.contain_html(parser.parse(text, parser.renderer.md_env))
     render_page(parser.renderer, tokens, metadata)

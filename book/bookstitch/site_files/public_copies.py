@@ -18,7 +18,7 @@ from sphinx.util import logging
 
 from bookstitch import privacy
 from bookstitch.assignments.public_version import cells_from_first_gap, is_assignment
-from bookstitch.notebooks.cell_options import hides_code
+from bookstitch.notebooks import qmd
 from bookstitch.privacy import public
 from bookstitch.rendering.downloads import notebook_downloads
 from bookstitch.site_files import site_plan
@@ -60,7 +60,7 @@ def on_read(app: Sphinx, _doctree: nodes.document) -> None:
     """Choose the file that readers get as the page's source."""
     build = build_of(app.env)
     path = Path(app.env.doc2path(app.env.docname))
-    is_withheld = path in build.key_by_path and privacy.has_secret_code(build.settings, path)
+    is_withheld = (path in build.key_by_path or qmd.is_quarto_page(path)) and privacy.has_secret_code(build.settings, path)
     page_of(app.env).public_source = None if is_withheld else download_for(app.env, path)
 
 
@@ -141,7 +141,9 @@ def finish(app: Any) -> None:
     for notice in filter(None, dict.fromkeys(notice_by_file.values())):
         file_names = sorted(file_name for file_name in notice_by_file if notice_by_file[file_name] == notice)
         log.info("bookstitch: %s: %s", ", ".join(file_names), notice)
-    hiding_paths = [result.demo.path for result in build.results.values() if hides_code(result.demo.content)]
-    if names := sorted(settings.name(path) for path in hiding_paths if not privacy.is_public_by_choice(settings, path)):
-        notice = "offered in no download, because Quarto's switches hide code; to offer a notebook, list it in bookstitch_public"
+    pages = [docname for docname, page in app.env.bookstitch.items() if page.public_source is None]
+    demos = [result.demo for result in build.results.values() if not result.demo.is_chapter]
+    hiding_paths = [*map(app.env.doc2path, pages), *(demo.path for demo in demos if privacy.has_secret_code(settings, demo.path))]
+    if names := sorted(settings.name(Path(path)) for path in hiding_paths):
+        notice = "offered in no download, because Quarto hides a part; to offer a notebook, list it in bookstitch_public"
         log.info("bookstitch: %s: %s", ", ".join(names), notice)

@@ -10,11 +10,13 @@ import time
 from collections import Counter
 from collections.abc import Iterable
 from logging import LogRecord, getLogger
+from pathlib import Path
 from typing import Any
 
 from sphinx.util import logging
 from sphinx.util.parallel import parallel_available
 
+from bookstitch.notebooks import qmd
 from bookstitch.stitching.build_state import LINES_PER_CELL, Work
 
 log = logging.getLogger(__name__)
@@ -99,13 +101,14 @@ def count_by_kind(work: list[Work]) -> str:
 
 
 def name_cells_in_warnings() -> None:
-    """Make this build's warnings say `cell 3, line 2` instead of MyST-NB's line 30002."""
+    """Make this build's warnings say `cell 3, line 2` instead of MyST-NB's line 30002, or give the line of a `.qmd`."""
 
     def rewrite_location(record: LogRecord) -> bool:
         match = re.fullmatch(r"(.*):(\d{5,})", str(getattr(record, "location", "")))
         if match:
             cell_number, line = divmod(int(match[2]), LINES_PER_CELL)
-            record.location = f"{match[1]}: cell {cell_number}, line {line}"
+            place = qmd.place_of(Path(match[1]), cell_number, line)
+            record.location = f"{place.path}:{place.number}" if place else f"{match[1]}: cell {cell_number}, line {line}"
         return True
 
     for handler in getLogger(logging.NAMESPACE).handlers:
