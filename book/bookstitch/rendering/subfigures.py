@@ -47,7 +47,7 @@ def arrange_in_rows(document: nodes.document, panels: list[Panel], row_lengths: 
 
 
 def div(class_name: str, children: Iterable[nodes.Node] = ()) -> nodes.Element:
-    return nodes.container("", *children, classes=[class_name], is_div=True)  # or else Bootstrap's class `container` would pad it
+    return nodes.compound("", *children, classes=[class_name])  # Sphinx would take a `container` with a label for a listing
 
 
 def make_box(document: nodes.document, panel: Panel, letter: str) -> nodes.Element:
