@@ -1,0 +1,49 @@
+"""Reads what both engines need of a `myst.yml`: its project, with the files that it `extends`, and its patterns."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Any
+
+from bookstitch.config.config_files import read_yaml
+
+
+def project_of(path: Path, visited_bases: tuple[Path, ...] = ()) -> dict[str, Any]:
+    """Return the `project` of a file. Its own values outrank those of its bases, and a later base outranks an earlier one."""
+    config = read_yaml(path)
+    bases = [(path.parent / name).resolve() for name in bases_of(config)]
+    bases = [base for base in bases if base.is_file() and base not in visited_bases]  # files may extend each other in a cycle
+    project: dict[str, Any] = {}
+    for layer in (*(project_of(base, (*visited_bases, base)) for base in bases), config.get("project")):
+        for key, value in layer.items() if isinstance(layer, dict) else ():
+            if isinstance(value, dict) and isinstance(project.get(key), dict):
+                project[key] = project[key] | value
+            elif value or key not in project:
+                project[key] = value
+    return project
+
+
+def bases_of(config: dict[str, Any]) -> list[str]:
+    """Return the paths and addresses of the files that a configuration extends."""
+    names = config.get("extends") or config.get("extend") or []
+    return list(map(str, names if isinstance(names, list) else [names]))
+
+
+def matching_paths(root: Path, pattern: str) -> list[Path]:
+    return [path for expansion in pathlib_patterns(pattern.lstrip("/")) for path in sorted(root.glob(expansion))]
+
+
+def pathlib_patterns(pattern: str) -> list[str]:
+    """Return the patterns of `pathlib` for one of MyST's, which may have choices in braces, and `**` within a name.
+
+    >>> pathlib_patterns("parts/**.{md,ipynb}")
+    ['parts/*.md', 'parts/*.ipynb']
+    """
+    if not pattern:
+        return []
+    if brace_match := re.fullmatch(r"(.*?)\{([^{}]*)\}(.*)", pattern):
+        prefix, choices, suffix = brace_match.groups()
+        return [expansion for choice in choices.split(",") for expansion in pathlib_patterns(prefix + choice + suffix)]
+    parts = [part if part == "**" else re.sub(r"\*+", "*", part) for part in pattern.split("/")]
+    return ["/".join(parts)]
