@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -10,6 +9,7 @@ from typing import Any
 
 from bookstitch import catalogs, messages
 from bookstitch.config.config_files import MYST, read_yaml
+from bookstitch.config.myst_config import matching_paths, project_of
 from bookstitch.config.options import SPHINX_ONLY
 from bookstitch.config.rules import is_text, list_of
 from bookstitch.config.settings import Settings
@@ -66,32 +66,13 @@ def can_myst_find_cells(demo: Notebook) -> bool:
 
 def chapters(root: Path) -> Iterator[Path]:
     """Yield the pages of the book that are not demos. As in Sphinx, a notebook that is listed by name is a chapter."""
-    toc = table_of_contents(root / MYST)
+    toc = project_of(root / MYST).get("toc")
     for entry in visible_entries(toc or [{"pattern": "[!_.]*/*.md"}, {"pattern": "*.md"}]):  # without a list, MyST takes every file
         if name := str(entry.get("file", "")):
             candidates = [root / f"{name}{suffix}" for suffix in ("", ".md", ".ipynb")]
             if page := next(filter(Path.is_file, candidates), None):
                 yield page
-        for pattern in pathlib_patterns(str(entry.get("pattern", "")).lstrip("/")):
-            yield from (path for path in sorted(root.glob(pattern)) if not is_numbered_notebook(path))
-
-
-def table_of_contents(path: Path, visited_bases: tuple[Path, ...] = ()) -> Any:
-    """Return the `toc` of a configuration file, or else that of the last file that it `extends` and that has one."""
-    config = read_yaml(path)
-    project = config.get("project")
-    if isinstance(project, dict) and project.get("toc"):
-        return project["toc"]
-    base_names = config.get("extends") or config.get("extend") or []
-    if not isinstance(base_names, list):
-        base_names = [base_names]
-    bases = [(path.parent / str(name)).resolve() for name in base_names]
-    for base in reversed(bases):
-        if base.is_file() and base not in visited_bases:  # files may extend each other in a cycle
-            toc = table_of_contents(base, (*visited_bases, base))
-            if toc:
-                return toc
-    return None
+        yield from (path for path in matching_paths(root, str(entry.get("pattern", ""))) if not is_numbered_notebook(path))
 
 
 def visible_entries(entries: Any) -> Iterator[dict[str, Any]]:
@@ -102,18 +83,3 @@ def visible_entries(entries: Any) -> Iterator[dict[str, Any]]:
         if isinstance(entry, dict) and not entry.get("hidden"):
             yield entry
             yield from visible_entries(entry.get("children"))
-
-
-def pathlib_patterns(pattern: str) -> list[str]:
-    """Return the patterns of `pathlib` for one of MyST's, which may have choices in braces, and `**` within a name.
-
-    >>> pathlib_patterns("parts/**.{md,ipynb}")
-    ['parts/*.md', 'parts/*.ipynb']
-    """
-    if not pattern:
-        return []
-    if brace_match := re.fullmatch(r"(.*?)\{([^{}]*)\}(.*)", pattern):
-        prefix, choices, suffix = brace_match.groups()
-        return [expansion for choice in choices.split(",") for expansion in pathlib_patterns(prefix + choice + suffix)]
-    parts = [part if part == "**" else re.sub(r"\*+", "*", part) for part in pattern.split("/")]
-    return ["/".join(parts)]
