@@ -243,12 +243,14 @@ def test_myst_book_without_contents_has_all_but_the_excluded_pages(course: Cours
 
 def test_legacy_contents_count_only_if_myst_yml_has_none(course: Course) -> None:
     write_pages(course, "home.md", "waves.md")
-    course.write("_toc.yml", "format: jb-book\nroot: waves\n")
+    course.write("_toc.yml", "format: jb-book\nroot: waves\nchapters:\n- file: home\n")
+    course.write("references.bib", BIBLIOGRAPHY)
     myst(course, toc=[{"file": "home.md"}])
     with pytest.raises(BookError, match="rename or delete"):
         init(course)
     myst(course, title="Tides")
     assert "Kept your _toc.yml" in init(course)
+    assert listed(course) == ["waves", "home", "references.md"]
 
 
 def test_book_with_the_plugin_stays_and_is_told_the_way_across(course: Course) -> None:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
+from bookstitch.config.myst_config import Macro
 from bookstitch.problems import BookError
 
 NUMBERS = "numerical"  # these two are styles of sphinx-external-toc
@@ -32,15 +32,6 @@ class Entry:
 
 
 @dataclass(frozen=True)
-class Macro:
-    tex: str
-
-    @property
-    def argument_count(self) -> int:
-        return max(map(int, re.findall(r"(?<!\\)#(\d)", self.tex)), default=0)
-
-
-@dataclass(frozen=True)
 class DeclaredBook:
     source: str  # the name of the file that declares it
     title: str
@@ -49,7 +40,7 @@ class DeclaredBook:
     contents: tuple[Entry, ...]  # empty if the file leaves the choice and the order of pages to the tool
     bibliography: list[Path]
     unsupported_keys: list[str]  # those that would change the content
-    macros: dict[str, Macro] = field(default_factory=dict)  # by their names, without the backslash
+    macros: list[Macro] = field(default_factory=list)
     reason_by_excluded_file: dict[Path, str] = field(default_factory=dict)
 
 

@@ -9,15 +9,24 @@ from pathlib import Path
 from typing import Any
 
 from bookstitch.adoption import pages
-from bookstitch.adoption.declared import NUMBERS, DeclaredBook, Entry, Macro, checked, declared_file, one_or_many, pages_in, text_of
+from bookstitch.adoption.declared import NUMBERS, DeclaredBook, Entry, checked, declared_file, one_or_many, pages_in, text_of
 from bookstitch.config.config_files import MYST, read_yaml
-from bookstitch.config.myst_config import bases_of, matching_paths, project_of
+from bookstitch.config.myst_config import bases_of, macros_of, matching_paths, project_of
 from bookstitch.files import files
 from bookstitch.problems import BookError
 
 TOC = f"{MYST}: project.toc"
 UNSUPPORTED_KEYS = ("plugins", "abbreviations", "references", "parts", "abstract", "static_files")
 CHAPTER_NUMBERING = ("all", "title", "titles")  # the keys of `numbering` that number pages
+MARKDOWN_OPTIONS = """\
+# Markdown as in Jupyter Book 2:
+myst_enable_extensions += ["deflist"]
+myst_disable_syntax = []  # a line that begins with % is a comment
+myst_dmath_allow_digits = True
+myst_url_schemes = dict.fromkeys(["http", "https", "mailto", "ftp"]) | {
+    "doi": {"url": "https://doi.org/{{path}}", "title": "doi:{{path}}"},
+    "wiki": {"url": "https://en.wikipedia.org/wiki/{{path}}#{{fragment}}", "title": "{{path}}"},
+}"""
 
 
 def read(path: Path) -> DeclaredBook:
@@ -65,7 +74,9 @@ def entries(root: Path, items: Any, excluded_files: set[Path]) -> Iterator[Entry
         else:
             page = declared_file(root, item["file"], TOC, ("", ".md", ".ipynb")) if "file" in item else None
             children = tuple(entries(root, item.get("children"), excluded_files))
-            yield Entry(page, text_of(item.get("url")), text_of(item.get("title") or item.get("url")), children=children)
+            fields = pages.front_matter_and_prose(root / page)[0] if page else {}
+            title = text_of(item.get("title") or fields.get("short_title") or item.get("url"))
+            yield Entry(page, text_of(item.get("url")), title, children=children)
 
 
 def is_matchable(path: Path) -> bool:
@@ -98,12 +109,3 @@ def numbered(root: Path, entry: Entry) -> Entry:
         return replace(entry, children=tuple(numbered(root, child) for child in entry.children))
     fields = pages.front_matter_and_prose(root / entry.page)[0] if entry.page else {}
     return replace(entry, numbering=NUMBERS) if numbers_pages(fields.get("numbering"), default=True) else entry
-
-
-def macros_of(math: Any, location: str) -> dict[str, Macro]:
-    """Return the macros of a project or a page. Raises `BookError`."""
-    macros = {}
-    for name, definition in checked(math, dict, location).items():
-        tex = definition.get("macro", "") if isinstance(definition, dict) else definition
-        macros[str(name).removeprefix("\\")] = Macro(str(tex))
-    return macros

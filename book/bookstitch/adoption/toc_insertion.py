@@ -45,6 +45,17 @@ def with_pages(toc_text: str, outline: Outline, new_pages: list[Path]) -> str:
     raise BookError(f"{NAME}: cannot be extended as it is laid out; add `{entry_line(page)}` yourself" for page in new_pages)
 
 
+def with_last_page(toc_text: str, page: Path) -> str | None:
+    """Return the text with a page after its last chapter, unless its layout allows no such line."""
+    lines = toc_text.splitlines()
+    last_row = max(rows_of_files(lines).values(), key=lambda row: (-len(indentation(lines[row])), row), default=None)
+    if last_row is None:
+        return None
+    lines.insert(end_of_item(lines, last_row), indentation(lines[last_row]) + entry_line(page))
+    extended_text = ("\r\n" if "\r\n" in toc_text else "\n").join([*lines, ""])
+    return extended_text if adds_only([page], toc_text, extended_text) else None
+
+
 def adds_only(new_pages: list[Path], old_text: str, new_text: str) -> bool:
     """Whether a new table of contents has these pages, and is otherwise the old one."""
     new_entries = [{"file": page.as_posix()} for page in new_pages]

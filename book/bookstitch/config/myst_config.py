@@ -1,12 +1,34 @@
-"""Reads what both engines need of a `myst.yml`: its project, with the files that it `extends`, and its patterns."""
+"""Reads what both engines need of a `myst.yml`: its project, with the files that it `extends`, its patterns and its macros."""
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from bookstitch.config.config_files import read_yaml
+from bookstitch.problems import BookError
+
+
+class Macro(NamedTuple):
+    name: str  # without its backslash
+    tex: str
+
+    @property
+    def argument_count(self) -> int:
+        return max(map(int, re.findall(r"(?<!\\)#(\d)", self.tex)), default=0)
+
+    @property
+    def definition(self) -> str:
+        return rf"\newcommand{{\{self.name}}}[{self.argument_count}]{{{self.tex}}}"
+
+
+def macros_of(math: Any, location: str) -> list[Macro]:
+    """Return the macros in the `math` of a project or a page. Raises `BookError`."""
+    if not isinstance(math or {}, dict):
+        raise BookError([f"{location}: is not a mapping"])
+    tex_by_name = {name: value.get("macro", "") if isinstance(value, dict) else value for name, value in (math or {}).items()}
+    return [Macro(str(name).removeprefix("\\"), str(tex)) for name, tex in tex_by_name.items()]
 
 
 def project_of(path: Path, visited_bases: tuple[Path, ...] = ()) -> dict[str, Any]:
