@@ -17,6 +17,7 @@ import nbformat
 
 from bookstitch.config.settings import Settings
 from bookstitch.messages import translate
+from bookstitch.notebooks.cell_options import PRINTS_MARKDOWN
 from bookstitch.notebooks.console import say
 from bookstitch.notebooks.discovery import Notebook
 from bookstitch.notebooks.results import IF_INTENDED, cell_name
@@ -88,7 +89,9 @@ def visible_outputs(cell: Any) -> list[Any]:
             tidy_outputs += filter(None, map(tidy_output, consecutive_outputs))
             continue
         text = ansi.with_style_codes("".join(output.text for output in consecutive_outputs))
-        if text:
+        if text and stream_name == "stdout" and cell.metadata.get(PRINTS_MARKDOWN):
+            tidy_outputs.append(nbformat.v4.new_output("display_data", {"text/markdown": text, TEXT: text}))
+        elif text:
             tidy_outputs.append(nbformat.from_dict({"output_type": "stream", "name": stream_name, "text": text}))
     return tidy_outputs
 
