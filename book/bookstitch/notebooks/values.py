@@ -36,7 +36,9 @@ def caption_of(metadata: Any) -> str:
     myst_nb_options = metadata.get("mystnb")
     figure_options = myst_nb_options.get("figure") if isinstance(myst_nb_options, dict) else None
     all_options = [options for options in (metadata.get(OPTIONS), figure_options) if isinstance(options, dict)]
-    return "\n\n".join(str(options[name]) for options in all_options for name in ("caption", "fig-alt") if name in options)
+    texts = [options[name] for options in all_options for name in ("caption", "fig-alt", "lst-cap") if name in options]
+    texts += [text for options in all_options for text in options.get("subcaptions", ())]
+    return "\n\n".join(map(str, texts))
 
 
 def places_in(cells: list[Any]) -> list[Place]:

@@ -18,6 +18,7 @@ from bookstitch.config.settings import Settings
 from bookstitch.files import behind_links, is_inside
 from bookstitch.notebooks.cell_options import hides_code
 from bookstitch.notebooks.discovery import NOTEBOOK_SIGNS, is_notebook, load
+from bookstitch.notebooks.quarto_project import project_defaults
 
 # Each reason completes the sentence "It is not published, because ...".
 CHOSEN = "bookstitch_private names it"
@@ -66,7 +67,9 @@ def why_private(settings: Settings, paths: Iterable[Path], *, as_pages: bool = F
 def has_secret_code(settings: Settings, path: Path) -> bool:
     """Whether a file is a notebook whose switches hide code, or seem to if it is unreadable, and is not listed as public."""
     may_be_notebook = path.suffix in (".ipynb", *NOTEBOOK_SIGNS) and os.path.isfile(path) and os.access(path, os.R_OK)
-    if not may_be_notebook or not SIGN_OF_HIDDEN_CODE.search(path.read_bytes()) or is_public_by_choice(settings, path):
+    if not may_be_notebook or is_public_by_choice(settings, path):
+        return False
+    if not SIGN_OF_HIDDEN_CODE.search(path.read_bytes() + str(project_defaults(path)).encode()):
         return False
     try:
         return is_notebook(path) and hides_code(load(path, upgrade=True))
