@@ -28,7 +28,7 @@ def book(tmp_path):
     roots = [code(pasted("[parameters]")), code(pasted("while abs")), markdown(pasted("{eval}")), code(pasted("label: steps"))]
     prose = [markdown(pasted(text)) for text in ("prf:theorem", "{margin}", "{index}")]
     book.chapter("roots", markdown("# Roots"), *roots, *prose)
-    errors = [code(pasted(text)) for text in ("tbl-cap", "label: eq-error", "fig-alt")]
+    errors = [code(pasted(text)) for text in ("tbl-cap", "label: eq-error", "fig-alt", "label: fig-scales")]
     book.chapter("errors", markdown("# Errors"), *errors, code("#| label: mean\nfloat(open('mean.txt').read())"))
     book.write("mean.txt", "1.5")
     book.page("glossary", pasted("{glossary}"))
@@ -44,6 +44,8 @@ def test_examples_show_what_the_manual_says(book: Course):
     assert "Table 2.1 agrees with equation (2.1)." in book.texts("README", "p")
     assert "Newton needs 4 steps, and finds 1.4142." in book.texts("roots", "p")
     assert "By Theorem 1.1, the loop ends." in book.texts("roots", "p")
+    assert book.texts("roots", "summary .sd-summary-text") == ["Solution to Exercise 1.1"]
+    assert book.texts("errors", "#fig-scales-2 p") == ["(b) Logarithmic"]
     assert book.texts("roots", "aside.margin") == ["Heron knew this method."]
     assert book.body("errors").select_one("figure img")["alt"] == "A curve that falls ever more steeply."
     assert {"iteration", "method", "root"} <= set(book.texts("genindex", ".genindextable a"))
