@@ -24,6 +24,7 @@ BIBLIOGRAPHY = """
 CITING = "extensions += ['sphinxcontrib.bibtex']\nbibtex_bibfiles = ['works.bib']\nbibtex_reference_style = 'author_year'\n"
 TARGETS = """# Targets {#sec-targets}
 
+(targets)=
 ## Height {#sec-height .wide}
 
 ![A *wave*, after @lake.](wave.svg){#fig-wave width=50% fig-alt="A line"}
@@ -92,6 +93,7 @@ LINKS = {
     "@tip-rest": "Rest",
     "[there](targets.qmd#sec-height)": "there",
     "[there](#sec-height)": "there",
+    "[there](#targets)": "there",
     "@lake": "Lake [2020]",
     "@lake [p. 3]": "Lake [2020, p. 3]",
     "[see @lake, p. 3; @sea:21]": "[see Lake, 2020, p. 3, Sea, 2021]",

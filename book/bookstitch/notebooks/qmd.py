@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections import ChainMap
 from collections.abc import Iterator
 from functools import cache, reduce
 from pathlib import Path
@@ -17,18 +18,19 @@ from markdown_it.rules_block import StateBlock, html_block
 from markdown_it.token import Token
 
 from bookstitch.config.config_files import read_yaml
-from bookstitch.problems import NOT_UTF_8, BookError
+from bookstitch.notebooks.cell_options import OPTIONS
+from bookstitch.notebooks.quarto_project import project_defaults, project_folders
+from bookstitch.problems import NOT_UTF_8
 from bookstitch.prose import divs
 from bookstitch.prose.jupyter_cells import field_text, front_matter
 
-PROJECT_NAMES = ("_quarto.yml", "_quarto.yaml")
 LANGUAGES = ("r", "python", "julia")  # of several in one page, Quarto's engine is that of the first here
 CELL_HEADER = re.compile(r"\{(?P<language>\w+)(?P<options>[ ,].*)?\}")
 HEADER_OPTION = re.compile(r"""([\w.-]+) *= *("[^"]*"|'[^']*'|[^\s,]+)""")  # knitr's, such as `echo=FALSE`
 INCLUDE = re.compile(r"""(?P<margin>[ \t]*)\{\{<\s*include\s+["']?(?P<name>.+?)["']?\s*>\}\}\s*""")
 SHORTCODE = re.compile(r"\{\{\{(?P<escaped><.*?>)\}\}\}|\{\{<\s*(?P<name>var|meta|video|pagebreak)\s+(?P<argument>[^\s>]*).*?>\}\}")
 SIGN_OF_HIDDEN_CODE = re.compile(r"(?:echo|include)\W+(?i:f\b|false)")
-BRACES = re.compile(r"\{[^{}]*\b(?:hidden|content-visible)\b[^{}]*\}(?P<formula>\s*\$)?|^:::+ *(?:content-)?hidden\b", re.MULTILINE)
+MAY_HIDE = re.compile(r"(?:\{[^{}]*\.(?:hidden|content-)[^{}]*\}|:::+ *(?:content-)?hidden\b)(?P<macros>\s*\$+\s*\\)?")
 
 
 class Line(NamedTuple):
@@ -40,15 +42,6 @@ class Line(NamedTuple):
 class Cell(NamedTuple):
     lines: list[Line]
     header: re.Match[str] | None = None  # of a code cell
-
-
-def project_of(page: Path) -> Path | None:
-    """Return the `_quarto.yml` that a page lies below."""
-    return next((folder / name for folder in page.parents for name in PROJECT_NAMES if (folder / name).is_file()), None)
-
-
-def is_quarto_page(path: Path) -> bool:
-    return path.suffix == ".qmd" or (path.suffix in (".md", ".ipynb") and project_of(path) is not None)
 
 
 def read(text: str, path: Path) -> dict[str, Any]:
@@ -93,7 +86,7 @@ def lines_of(text: str, path: Path, page: Path, outer_paths: tuple[Path, ...] = 
             yield Line(path, number, line)
             continue
         name = include["name"]
-        folder = (project_of(page) or page).parent if name.startswith("/") else page.parent
+        folder = project_folder(page) if name.startswith("/") else page.parent
         included_path = (folder / name.lstrip("/")).resolve()
         place = f"line {number} of {path.name} includes {name}, which"
         if included_path in outer_paths:
@@ -106,6 +99,10 @@ def lines_of(text: str, path: Path, page: Path, outer_paths: tuple[Path, ...] = 
             raise ValueError(f"{place} {NOT_UTF_8}") from None
         for included_line in lines_of(included_text, included_path, page, (*outer_paths, included_path)):
             yield included_line._replace(text=include["margin"] + included_line.text)
+
+
+def project_folder(page: Path) -> Path:
+    return next(iter(project_folders(page)), page.parent)
 
 
 def split(lines: list[Line]) -> list[Cell]:
@@ -153,6 +150,16 @@ def place_of(page: Path, cell_number: int, line_number: int) -> Line | None:
     return lines[min(max(line_number, 1), len(lines)) - 1]
 
 
+def fill_in(cells: list[dict[str, Any]], page: Path) -> None:
+    """Fill in a notebook's prose and captions. Raises `ValueError`."""
+    fields = front_matter(cells)
+    for cell in cells:
+        if cell["cell_type"] == "markdown":
+            cell["source"] = filled_in(cell["source"], page, fields)
+        elif "caption" in (options := cell.get("metadata", {}).get(OPTIONS, {})):
+            options["caption"] = filled_in(options["caption"], page, fields)
+
+
 def filled_in(text: str, page: Path, fields: dict[str, Any]) -> str:
     """Return prose with its shortcodes replaced, and with its inline code as MyST's `{eval}`. Raises `ValueError`.
 
@@ -169,13 +176,10 @@ def text_for(shortcode: re.Match[str], page: Path, fields: dict[str, Any]) -> st
     argument = shortcode["argument"].strip("\"'")
     if shortcode["name"] in ("video", "pagebreak"):
         return f"[{argument}]({argument})" if argument else ""
-    project = project_of(page)
-    source = project and (project.with_name("_variables.yml") if shortcode["name"] == "var" else project)
-    try:
-        values = read_yaml(source) if source and source.is_file() else {}
-    except BookError as error:
-        raise ValueError(str(error)) from error
-    value: Any = values | fields if shortcode["name"] == "meta" else values
+    variables = project_folder(page) / "_variables.yml"
+    value: Any = read_yaml(variables) if variables.is_file() else {}
+    if shortcode["name"] == "meta":
+        value = dict(ChainMap(fields, *reversed(project_defaults(page))))
     value = reduce(lambda outer, key: outer.get(key) if isinstance(outer, dict) else None, argument.split("."), value)
     return shortcode[0] if value is None else field_text(value) or str(value)
 
@@ -199,5 +203,5 @@ def is_inline_code(token: Token) -> bool:
 
 def hides_prose(text: str) -> bool:
     """Whether prose seems to have a div, a span or a cell that Quarto hides. The usual hidden formula with macros is none."""
-    blocks = [divs.attributes_of(match[0]) for match in BRACES.finditer(text) if not match["formula"]]
+    blocks = [divs.attributes_of(match[0]) for match in MAY_HIDE.finditer(text) if not match["macros"]]
     return any(map(divs.is_hidden, blocks)) or bool(re.search(rf"(?m)^(?:\W+\| *|```.*){SIGN_OF_HIDDEN_CODE.pattern}", text))

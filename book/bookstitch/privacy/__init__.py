@@ -19,6 +19,7 @@ from bookstitch.files import behind_links, is_inside
 from bookstitch.notebooks import qmd
 from bookstitch.notebooks.cell_options import hides_code
 from bookstitch.notebooks.discovery import NOTEBOOK_SIGNS, is_notebook, load
+from bookstitch.notebooks.quarto_project import is_for_quarto
 
 # Each reason completes the sentence "It is not published, because ...".
 CHOSEN = "bookstitch_private names it"
@@ -69,11 +70,11 @@ def has_secret_code(settings: Settings, path: Path) -> bool:
     if not may_be_page or is_public_by_choice(settings, path):
         return False
     text = path.read_text("utf8", "replace")
-    is_quarto = qmd.is_quarto_page(path)  # its switches may stand in other files
+    is_quarto = is_for_quarto(path)  # its switches may stand in other files
     if not (is_quarto or qmd.SIGN_OF_HIDDEN_CODE.search(text)):
         return False
     if not is_notebook(path):
-        return is_quarto and qmd.hides_prose(text)
+        return is_quarto and path.suffix == ".md" and qmd.hides_prose(text)
     try:
         notebook = load(path, upgrade=True)
     except (OSError, ValueError):

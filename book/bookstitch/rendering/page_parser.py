@@ -25,6 +25,7 @@ from bookstitch.messages import translate
 from bookstitch.names import title_from_name
 from bookstitch.notebooks import qmd
 from bookstitch.notebooks.discovery import Notebook, empty_notebook, is_notebook, parse_notebook
+from bookstitch.notebooks.quarto_project import is_for_quarto
 from bookstitch.notebooks.results import Result
 from bookstitch.privacy.public import SIGNS_OF_MARKS, public_notebook
 from bookstitch.problems import BookError
@@ -78,7 +79,7 @@ def parse_markdown(document: nodes.document, page: Notebook, text: str) -> None:
     with suppress(TopmatterReadError):  # the renderer reports it
         metadata = read_topmatter(text) or {}
     env = document.settings.env
-    is_quarto = qmd.is_quarto_page(page.path)
+    is_quarto = is_for_quarto(page.path)
     if is_quarto:
         if "{{<" in text:  # it quotes other files
             env.note_reread()

@@ -74,13 +74,24 @@ class ResolveLabels(SphinxPostTransform):
     default_priority = 7  # before the other resolvers
 
     def run(self, **_: Any) -> None:
-        for pending in [link for link in self.document.findall(addnodes.pending_xref) if IS_BARE in link]:
-            with logging.suppress_logging():  # each role warns of the labels that are not for it
-                link = next((node for node in self.attempts(pending) if isinstance(node, nodes.reference)), None)
-            if link is None and pending["refwarn"]:
-                message = "%s is neither a label of the book nor a key of its bibliography"
-                logging.getLogger(__name__).warning(message, pending.astext(), location=pending, type="ref", subtype="ref")
-            pending.replace_self(nodes.Text(pending.astext()) if link is None else link)
+        for pending in list(self.document.findall(addnodes.pending_xref)):
+            if IS_BARE in pending:
+                self.resolve(pending)
+            elif pending["reftype"] == "myst" and not pending["refdomain"] and self.is_label_of_namesake(pending["reftarget"]):
+                pending.attributes |= {"refdomain": "std", "reftype": "ref"}
+
+    def is_label_of_namesake(self, name: str) -> bool:
+        """Whether a label is on the page of the same name, as after `# Tides {#tides}`. MyST would warn of two targets."""
+        docname, _id, _title = self.env.domaindata["std"]["labels"].get(name, ("", "", ""))
+        return bool(docname) and docname == name
+
+    def resolve(self, pending: addnodes.pending_xref) -> None:
+        with logging.suppress_logging():  # each role warns of the labels that are not for it
+            link = next((node for node in self.attempts(pending) if isinstance(node, nodes.reference)), None)
+        if link is None and pending["refwarn"]:
+            message = "%s is neither a label of the book nor a key of its bibliography"
+            logging.getLogger(__name__).warning(message, pending.astext(), location=pending, type="ref", subtype="ref")
+        pending.replace_self(nodes.Text(pending.astext()) if link is None else link)
 
     def attempts(self, pending: addnodes.pending_xref) -> Iterator[nodes.Element | None]:
         written_label = pending["reftarget"]

@@ -18,7 +18,7 @@ from sphinx.util import logging
 
 from bookstitch import privacy
 from bookstitch.assignments.public_version import cells_from_first_gap, is_assignment
-from bookstitch.notebooks import qmd
+from bookstitch.notebooks.quarto_project import is_for_quarto
 from bookstitch.privacy import public
 from bookstitch.rendering.downloads import notebook_downloads
 from bookstitch.site_files import site_plan
@@ -60,7 +60,7 @@ def on_read(app: Sphinx, _doctree: nodes.document) -> None:
     """Choose the file that readers get as the page's source."""
     build = build_of(app.env)
     path = Path(app.env.doc2path(app.env.docname))
-    is_withheld = (path in build.key_by_path or qmd.is_quarto_page(path)) and privacy.has_secret_code(build.settings, path)
+    is_withheld = (path in build.key_by_path or is_for_quarto(path)) and privacy.has_secret_code(build.settings, path)
     page_of(app.env).public_source = None if is_withheld else download_for(app.env, path)
 
 
