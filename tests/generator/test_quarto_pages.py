@@ -94,28 +94,48 @@ LINKS = {
     "[there](targets.qmd#sec-height)": "there",
     "[there](#sec-height)": "there",
     "[there](#targets)": "there",
-    "@lake": "Lake [2020]",
-    "@lake [p. 3]": "Lake [2020, p. 3]",
-    "[see @lake, p. 3; @sea:21]": "[see Lake, 2020, p. 3, Sea, 2021]",
-    "[-@sea:21]": "[2021]",
+    "@lake": "Lake (2020)",
+    "@lake [p. 3]": "Lake (2020, p. 3)",
+    "[see @lake, p. 3; @sea:21]": "(see Lake, 2020, p. 3; Sea, 2021)",
+    "[-@sea:21]": "(2021)",
 }
 PROSE = {  # a page's text, a selector, and the texts of what that selects
-    "callout": ("::: callout-note\nA\n\n```{python}\nprint(1 + 1)\n```\nB\n:::\nC", ".note p, .note .stream", ["Note", "A", "2", "B"]),
+    "callout": (
+        "::: callout-note\nA\n\n```{python}\nprint(1 + 1)\n```\nB\n:::\nC",
+        ".note p, .note .stream",
+        ["Note", "A", "2", "B"],
+    ),
     "tabs": ("::: panel-tabset\n## One\n``` {python}\n1\n```\n## Two\nB\n:::", ".sd-tab-set > label", ["One", "Two"]),
     "visible": ('::: {.content-visible when-format="html"}\n## Web\n<b>x</b>\n:::\nAfter', "section h2, b", ["5.1. Web", "x"]),
     "proof": ("::: {.proof}\nClear.\n:::", ".proof p", ["Proof", "Clear."]),
-    "value": ("```{python}\nx = 6\n```\nIt is `{python} x * 7`, as `` `{python} y` `` says.", "p:not([class])", ["It is 42, as `{python} y` says."]),
-    "listing": ("````markdown\n```{python}\n1 / 0\n```\n@fig-none {#sec-x}\n````", "pre", ["```{python}\n1 / 0\n```\n@fig-none {#sec-x}"]),
+    "value": (
+        "```{python}\nx = 6\n```\nIt is `{python} x * 7`, as `` `{python} y` `` says.",
+        "p:not([class])",
+        ["It is 42, as `{python} y` says."],
+    ),
+    "listing": (
+        "````markdown\n```{python}\n1 / 0\n```\n@fig-none {#sec-x}\n````",
+        "pre",
+        ["```{python}\n1 / 0\n```\n@fig-none {#sec-x}"],
+    ),
     "quoted": ("```{{python}}\n1 / 0\n```", "pre", ["1 / 0"]),
     "comment": ("<!--\n```{python}\n1 / 0\n```\n-->\n\n*Fine*", "em, pre", ["Fine"]),
     "note": ("A^[See *this* and [that](https://example.org).] B", "aside.footnote p", ["See this and that."]),
     "spans": ("H~2~O, 2^10^, [under *it*]{.underline}\\index{x}.", "sub, sup, u", ["2", "10", "under it"]),
     "terms": ("Ebb\n: Falling water.", "dt, dd", ["Ebb", "Falling water."]),
     "unnumbered": ("![Just *this*](wave.svg)", ".bookstitch-captioned > p:last-child", ["Just this"]),
-    "addresses": ("Ask a@sec-lab.org, [\\@lake](https://example.org/@lake) or [@lake](https://example.org).", "p a", ["a@sec-lab.org", "@lake", "@lake"]),
+    "addresses": (
+        "Ask a@sec-lab.org, [\\@lake](https://example.org/@lake) or [@lake](https://example.org).",
+        "p a",
+        ["a@sec-lab.org", "@lake", "@lake"],
+    ),
     "include": ("{{< include /parts/_value.qmd >}}\n\n*{{< var term.name >}}*", "em, .stream", ["Included", "7", "Spring"]),
-    "macros": ("::: {.hidden}\n$$\n\\def\\R{R}\n$$\n:::\n\n\\newcommand{\\N}{N}", "div.math", ["\\[\n\\def\\R{R}\n\\]", "\\[\\newcommand{\\N}{N}\\]"]),
-}  # fmt: skip
+    "macros": (
+        "::: {.hidden}\n$$\n\\def\\R{R}\n$$\n:::\n\n\\newcommand{\\N}{N}",
+        "div.math",
+        ["\\[\n\\def\\R{R}\n\\]", "\\[\\newcommand{\\N}{N}\\]"],
+    ),
+}
 
 
 def quarto_book(folder, pages, conf=""):
@@ -242,7 +262,7 @@ def test_a_faulty_include_is_named(tmp_path, part, message):
 
 
 def test_a_qmd_is_split_into_cells_and_names_its_kernel():
-    text = "---\njupyter: tides\ntitle: T\n---\n1. Run\n\n   ```{python}\n   #| eval: false\n   if x:\n       y\n   ```\n```python\nz\n```"
+    text = "---\njupyter: tides\n---\n1. Run\n\n   ```{python}\n   #| eval: false\n   if x:\n       y\n   ```\n```python\nz\n```"
     notebook = parse_notebook(text, Path("a.qmd"), upgrade=True)
     assert [cell["source"] for cell in notebook["cells"][1:]] == ["if x:\n    y", "```python\nz\n```"]
     assert notebook["cells"][1]["metadata"]["tags"] == ["skip-execution"]
