@@ -20,7 +20,7 @@ from bookstitch.prose.pandoc_inlines import ATTRIBUTES, ATTRIBUTES_OF_PICTURE, p
 CAPTIONED = "bookstitch-captioned"  # the class of a div whose last paragraph is a caption, even if it has no label
 CLOSING_ATTRIBUTES = re.compile(rf"(?:{ATTRIBUTES.pattern}|\{{-[^{{}}]*\}})\s*\Z")
 CAPTION_MARK = re.compile(r"(?:[Tt]able)?: ")
-RULE_OF_TABLE = re.compile(r"^ *(?:-{3,}(?: +-{3,})+ *$|\+[-=:]{3,}\+)", re.MULTILINE)  # of a table without bars, or of a grid
+RULE_OF_TABLE = re.compile(r"^ *(?:-{3,}(?: +-{3,})+ *$|\+[-=:]{3,}\+|\|[ :]*-+[ :]*\|)", re.MULTILINE)
 BLOCK_TOKENS = 3  # of a heading or a paragraph: its opening, its text and its closing
 
 
@@ -41,13 +41,13 @@ def ends_table(state: StateBlock, line: int, _end_line: int, silent: bool) -> bo
 
 
 def note_drawn_table(state: StateBlock, line: int, end_line: int, _silent: bool) -> bool:
-    """Show a table that is not made of bars as it was typed, and have it named."""
+    """Show a table that markdown-it has not taken, such as a grid, as it was typed, and have it named."""
     last_line = next((later for later in range(line, end_line) if state.isEmpty(later)), end_line)
     if not RULE_OF_TABLE.search(state.getLines(line, min(line + 3, last_line), state.blkIndent, False)):
         return False
     for token_type in ("unsupported", "code_block"):
         token = state.push(token_type, "", 0)
-        token.info = "a table that is not made of bars alone"
+        token.info = "this form of table; write it with bars, and with as many cells in its header as in the rule below that"
         token.content = state.getLines(line, last_line, state.blkIndent, True)
         token.map = [line, last_line]
     state.tokens[-1].info = ""
