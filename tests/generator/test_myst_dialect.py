@@ -232,10 +232,13 @@ def test_whatever_else_is_named_with_its_place(tmp_path: Path) -> None:
 def test_cells_of_a_markdown_notebook(tmp_path: Path) -> None:
     course = myst_course(tmp_path)
     cells = ["```{code-cell}\n:tags: remove-cell\nsecret = 1\n```", "```{code-cell}\n:label: sum\n1 + 1\n```", "[Sum](#sum)"]
-    cells += [":::{note}\n```{code-cell}\n2 + 2\n```\n```{code-cell}\n:tags: remove-input\nsecret\n```\n:::"]
+    cells += ["````{note}\n```{code-cell}\n2 + 2\n```\n```{code-cell}\n:tags: remove-input\nsecret\n```\n````"]
+    cells += [":::{note}\nText.\n```{code-cell}\n3 + 3\n```\n:::"]
     course.write(
         "index.md", "\n\n".join(["---\ntitle: Home\nkernelspec: {name: python3, display_name: Python}\n---", "## Sums", *cells])
     )
-    assert "not supported: a cell within a directive" in course.build().text
-    assert course.texts("index", "h1, h2, pre") == ["Home", "Sums", "1 + 1", "2 + 2"]
+    report = course.build().text
+    assert "not supported: a cell within a directive" in report
+    assert "not supported: a directive that is not closed" in report
+    assert course.texts("index", "h1, h2, pre") == ["Home", "Sums", "1 + 1", "2 + 2", "3 + 3"]
     assert course.body("index").select_one("#sum pre")
