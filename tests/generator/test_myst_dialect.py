@@ -242,3 +242,13 @@ def test_cells_of_a_markdown_notebook(tmp_path: Path) -> None:
     assert "not supported: a directive that is not closed" in report
     assert course.texts("index", "h1, h2, pre") == ["Home", "Sums", "1 + 1", "2 + 2", "3 + 3"]
     assert course.body("index").select_one("#sum pre")
+
+
+def test_two_pages_may_have_theorems_without_labels(tmp_path: Path) -> None:
+    course = Course(tmp_path)
+    course.write("myst.yml", "")
+    for name in ("index", "waves"):
+        course.write(f"{name}.md", "# Page\n\n:::{prf:theorem}\nTrue.\n:::")
+    course.command("init")
+    course.append("conf.py", "bookstitch_workers = 1")
+    course.build("-W")

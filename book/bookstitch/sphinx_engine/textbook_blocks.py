@@ -5,9 +5,12 @@ from __future__ import annotations
 import re
 from typing import Any
 
+from docutils.nodes import make_id
 from sphinx.application import Sphinx
 from sphinx.config import Config
+from sphinx_proof.directive import ElementDirective
 from sphinx_proof.domain import ProofDomain
+from sphinx_proof.proof_type import PROOF_TYPES
 
 STYLE_SHEETS = {  # for each extension, its style sheet and the start of a block that needs it
     "sphinx_proof": ("_static/proof.css", re.compile(r'<div class="proof\b')),
@@ -15,8 +18,18 @@ STYLE_SHEETS = {  # for each extension, its style sheet and the start of a block
 }
 
 
+class Theorem(ElementDirective):  # type: ignore[misc]
+    """Makes up a label with the page's name. sphinx-proof's own would be `theorem-0` on every page, which it then warns of."""
+
+    def run(self) -> Any:
+        self.options.setdefault("label", make_id(f"{self.name} {self.env.docname} {self.env.new_serialno(self.name)}"))
+        return super().run()
+
+
 class TheoremDomain(ProofDomain):  # type: ignore[misc]
     """sphinx-proof's domain, which would make Sphinx read all pages in one process."""
+
+    directives = ProofDomain.directives | dict.fromkeys(PROOF_TYPES, Theorem)
 
     def merge_domaindata(self, _docnames: object, _other_data: object) -> None:
         """The domain has no data: the extension keeps its labels elsewhere, and merges them."""
