@@ -250,6 +250,8 @@ def test_legacy_contents_count_only_if_myst_yml_has_none(course: Course) -> None
         init(course)
     myst(course, title="Tides")
     assert "Kept your _toc.yml" in init(course)
+    write_pages(course, "exam.md")
+    init(course)
     assert listed(course) == ["waves", "home", "references.md"]
 
 
