@@ -169,7 +169,8 @@ def read_directive(first_line: re.Match[str], content: str) -> Directive:
 def respelled_directive(token: Token, directive: Directive, renderer: Any) -> list[Token]:
     """Return a directive by Sphinx's names. A label that it has no option for goes before it."""
     notices = []
-    if token.map and token.map[1] - token.map[0] == len(token.content.splitlines()) + 1:  # no line is left for a closing fence
+    lacks_closing_line = token.map and token.map[1] - token.map[0] == len(token.content.splitlines()) + 1
+    if lacks_closing_line and renderer.links.demo.path.suffix == ".md":  # Jupytext takes a cell out of a block between colons
         notices.append(unsupported("a directive that is not closed before the next cell, or at all", token.map))
     if directive.name == "code-cell":  # MyST-NB has taken the cells that it can run
         notices.append(unsupported("a cell within a directive, or on a page without a kernelspec; it does not run", token.map))
