@@ -26,6 +26,7 @@ math: {'\half': '\frac{#1}{2}'}
 
 :::{figure} dot.svg
 :label: dot
+:alt: Dot #1
 A dot.
 :::
 
@@ -161,6 +162,10 @@ def test_schemes_and_roles(built: Course) -> None:
         "https://en.wikipedia.org/wiki/Tide",
     ]
     assert built.texts("links", "p")[2] == "doi:10.1000/1 Tide Lamb (1895) a<b (doi:10.1000/2)"
+
+
+def test_option_may_have_a_number_sign(built: Course) -> None:
+    assert built.body("blocks").select_one("img")["alt"] == "Dot #1"
 
 
 def test_front_matter_gives_the_titles(built: Course) -> None:

@@ -6,6 +6,7 @@ Only tokens change, so code stays code, and warnings keep their lines. `myst_nod
 from __future__ import annotations
 
 import html
+import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -184,11 +185,16 @@ def respelled_directive(token: Token, directive: Directive, renderer: Any) -> li
     label = rename_options(directive.options, directive_class.option_spec or {})
     token.info = f"{{{directive.name}}} {directive.argument}"
     if not token.content.startswith("---"):  # options in YAML are Sphinx's own habit
-        option_lines = [f":{name}: {value}\n" for name, value in directive.options.items()]
+        option_lines = [f":{name}: {as_yaml(value)}\n" for name, value in directive.options.items()]
         # The body keeps its lines, unless it needs a blank one: Sphinx's MyST would take `:::` for another option.
         blank_count = max(directive.body_offset - len(option_lines), int(directive.body.startswith(":") and bool(option_lines)))
         token.content = "".join(option_lines) + "\n" * blank_count + directive.body
     return [*notices, target(label, token), token] if label else [*notices, token]
+
+
+def as_yaml(value: str) -> str:
+    """Quote a value with a `#`, which Sphinx's MyST would take for the start of a comment."""
+    return json.dumps(value, ensure_ascii=False) if "#" in value and value[0] not in "\"'" else value
 
 
 def choose_equivalent(directive: Directive) -> None:
