@@ -4,7 +4,7 @@
 those that are left to MyST-NB. `report` shows the progress, and `speedups` makes Sphinx quicker.
 
 `theme` and `language` set up the pages. `menu` tidies an adopted course's titles, `title_copies` gives them to the search and other
-links, and `sidebar` draws the menu.
+links, and `sidebar` draws the menu. `bibliography` lets citations come from BibLaTeX.
 
 `commands` and `preview` serve the command line, the latter with `preview_jobs` and `drafts`.
 """
