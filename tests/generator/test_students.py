@@ -11,7 +11,7 @@ from bookstitch.adoption.course import adopt
 from bs4 import BeautifulSoup
 from coursemaker import PICTURE, Course
 from PIL import Image
-from stepping import chromium, page_without_errors
+from stepping import chromium, page_without_errors, violations
 from test_course import expect, served
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow]
@@ -19,6 +19,7 @@ pytestmark = [pytest.mark.browser, pytest.mark.slow]
 FILLER = markdown("\n\n".join(["Water finds its level."] * 40))
 LONG_LINE = "total = cumsum(snowfall)" + " + depth" * 30
 WIDE_TABLE_AND_FORMULA = "|temperature" * 12 + "\n" + "|-" * 12 + "\n" + "|1" * 12 + "\n\n$$" + "x + " * 40 + "1$$"
+DATA_FRAME = "<table><thead><tr><th></th><th>level</th></tr></thead><tr><th>0</th><td>2</td></tr></table>"
 HEADINGS = {
     "title": '# Earth science <a id="title"></a>\n\n## Rivers\n\n```{contents}\n```',
     "closed": '## Pumps <a id="closed"></a>',
@@ -53,6 +54,7 @@ def course(tmp_path_factory):
         markdown("## Ice\n\nIts density is below the density of water, in any range."),
     )
     new_course.chapter("lesson3", markdown("# Earth science\n\n## Oceans"), ran("draw()", plot(width=1000, height=400)))
+    new_course.chapter("lesson4", markdown("# Earth science\n\n## Tides"), ran("tides", displayed({"text/html": DATA_FRAME})))
     adopt(new_course.root, run=False)
     new_course.append("conf.py", "myst_enable_extensions += ['attrs_inline']")
     new_course.build("-W")
@@ -75,6 +77,13 @@ def search(page, query):
     page.goto(f"search.html?q={query}")
     page.locator("main .context").first.wait_for()
     return page.locator("main ul.search a")
+
+
+@pytest.mark.parametrize("width", [400, 1400])
+def test_whole_page_breaks_no_rule_of_axe(page, width):
+    page.set_viewport_size({"width": width, "height": 900})
+    page.goto("lesson4.html")
+    assert violations(page, "html") == []
 
 
 @pytest.mark.parametrize("anchor", HEADINGS)
