@@ -18,6 +18,7 @@ from typing import Any
 
 EDITOR_MODULES = ("debugpy", "jedi")  # the debugger and the completer, which a kernel does without if it cannot import them
 QUESTION_SIGN = "BOOKSTITCH_QUESTION_SIGN"  # the variable that names the file which `end_at_first_input` makes
+SHARP_PLOTS = "BOOKSTITCH_SHARP_PLOTS"  # the variable that is set if the plots will be printed
 POSIX_SHELLS = ("sh", "bash", "dash", "ksh", "zsh")
 FLUSH_COMPLAINT = "IOStream.flush timed out"  # ipykernel prints it, and has no other hook for that event
 GENERATOR = Path(__file__).parents[1]
@@ -129,7 +130,10 @@ def main() -> None:
         plots["add_descriptions"](app.shell)
     with if_it_fits():
         plots["keep_plots_in_widgets"](app.shell)
-    app.shell.bookstitch_widgets = runpy.run_path(str(GENERATOR / "widgets" / "in_kernel.py"))["Remote"](app.shell.user_ns)
+    if os.environ.pop(SHARP_PLOTS, None):
+        with if_it_fits():
+            plots["sharpen_plots"](app.shell)
+    app.shell.bookstitch_widgets = runpy.run_path(str(GENERATOR / "widgets" / "in_kernel.py"))["Remote"](app.shell)
     sys.meta_path.append(GeneratorFinder())
     tracer["watch"](trace_log)
     startup_folder = str(GENERATOR / "caching" / "startup")  # traces each Python that a cell starts

@@ -1,4 +1,4 @@
-"""Describes each of Matplotlib's plots in words, and keeps the plot of an `interact` inside its widget.
+"""Describes each of Matplotlib's plots in words, draws it sharp enough to print, and keeps the plot of an `interact` in its widget.
 
 `kernel_launcher` runs this file, in any Python from 3.8 on and without bookstitch.
 """
@@ -6,6 +6,8 @@
 from __future__ import annotations
 
 import sys
+from functools import partial
+from importlib import import_module
 from typing import Any
 
 DESCRIPTION = "bookstitch_description"  # in the metadata of a plot's output
@@ -33,6 +35,28 @@ def add_descriptions(shell: Any) -> None:
         return data, metadata
 
     shell.display_formatter.format = format_with_description
+
+
+def sharpen_plots(shell: Any) -> None:
+    """Draw a PNG with twice the pixels and the same size in the page, while `shell.bookstitch_sharp_plots` is true.
+
+    IPython's option `retina` would not do: turning it off for a slider's states would lose a format that the notebook chose.
+    """
+    pylabtools = import_module("IPython.core.pylabtools")
+    formatter = shell.display_formatter.formatters["image/png"]
+    find_printer = formatter.lookup
+
+    def draw_sharp(figure: Any, fmt: str, **options: Any) -> Any:
+        drawing = pylabtools.retina_figure(figure, **options)
+        return drawing and (drawing[0], {"width": drawing[1]["width"]})  # a height would not follow the author's own width
+
+    def find_sharp_printer(value: Any) -> Any:
+        printer = find_printer(value)
+        is_plain = getattr(printer, "func", None) is pylabtools.print_figure and "dpi" not in printer.keywords
+        return partial(draw_sharp, **printer.keywords) if is_plain and shell.bookstitch_sharp_plots else printer
+
+    formatter.lookup = find_sharp_printer
+    shell.bookstitch_sharp_plots = True
 
 
 def keep_plots_in_widgets(shell: Any) -> None:

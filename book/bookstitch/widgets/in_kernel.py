@@ -125,8 +125,9 @@ def calls_python(widget: Any) -> bool:
 class Remote:
     """The requests that the build can make. Arguments and answers are JSON."""
 
-    def __init__(self, namespace: dict[str, Any]) -> None:
-        self.namespace = namespace
+    def __init__(self, shell: Any) -> None:
+        self.shell = shell
+        self.namespace: dict[str, Any] = shell.user_ns
         self.moment_by_cell: dict[int, Moment] = {}
         self.way_back = ExitStack()
 
@@ -165,6 +166,13 @@ class Remote:
             variable.cell_contents = old_value
         if "matplotlib" in sys.modules:
             sys.modules["matplotlib"].rcParams["svg.hashsalt"] = "bookstitch"  # or an SVG gets random ids
+
+    def pause_sharp_plots(self) -> bool:
+        """Draw plain plots until `return_to_present`, and return whether that is a change (see `kernel_plots`)."""
+        were_sharp = getattr(self.shell, "bookstitch_sharp_plots", False)
+        self.way_back.callback(setattr, self.shell, "bookstitch_sharp_plots", were_sharp)
+        self.shell.bookstitch_sharp_plots = False
+        return were_sharp
 
     def return_to_present(self) -> None:
         self.way_back.close()

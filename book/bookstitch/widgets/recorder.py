@@ -67,7 +67,9 @@ class Recorder:
 
     def record(self, states_max: int, say: Callable[[str], None]) -> list[dict[str, Any]]:
         """Return the `tree` and the `record` for each output of the widget. Raises `CannotRecord`."""
-        first_frame = self.reproduce_first_frame()
+        printed_frame = self.reproduce_first_frame()
+        # Only the first frame is printed. Sharp plots in the others would more than double the page's bytes.
+        first_frame = self.redraw_first_frame() if self.kernel.ask("pause_sharp_plots") else printed_frame
         frame_bytes = sum(len(json.dumps(self.variants[key])) for key in first_frame)
         while states_max * frame_bytes > WIDGET_BYTES_MAX / 2:  # other frames may be larger
             states_max //= 2
@@ -87,14 +89,19 @@ class Recorder:
             "is_grid": len(frames) == math.prod(len(axis.values) for axis in chosen_plan.axes),
             "widget_ids": [child["id"] for child in self.widget["children"]],
         }
+        self.variants |= {key: self.variants[printed_key] for key, printed_key in zip(first_frame, printed_frame, strict=True)}
         tree = self.with_variants(self.widget, chosen_plan.axes, zip(*frames.values(), strict=True))
         return [{"tree": child, "record": record} for child in tree["children"]]
 
-    def reproduce_first_frame(self) -> list[str]:
-        """Move each control away and back, so that all callbacks have run. The result must be the one that the cell showed."""
+    def redraw_first_frame(self) -> list[str]:
+        """Move each control away and back, so that all callbacks have run."""
         self.move([axis.values[axis.start - 1 if axis.start else 1] for axis in self.axes])
+        return self.visit([axis.authors_value for axis in self.axes])
+
+    def reproduce_first_frame(self) -> list[str]:
+        """Redraw the first frame, which must be the one that the cell showed."""
+        frame = self.redraw_first_frame()
         authors_values = [axis.authors_value for axis in self.axes]
-        frame = self.visit(authors_values)
         if None in authors_values and frame != list(map(appearance, self.parts(self.widget, self.widget, authors_values))):
             raise CannotRecord("a menu starts with nothing chosen beside other controls; give it a value, or a cell of its own")
         if self.kernel.ask("drew_random_numbers"):
