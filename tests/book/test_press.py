@@ -181,10 +181,9 @@ def test_a_public_address_gives_a_sitemap_and_previews(dice: Book, monkeypatch: 
 
 @pytest.mark.parametrize(
     ("name", "value", "said"),
-    [("BOOK_URL", "example.org", "not an address"), ("BOOK_EXTRAS", "epub", "not one of"), ("BOOK_EXTRAS", "pdf", "Chromium")],
+    [("BOOK_URL", "example.org", "not an address"), ("BOOK_EXTRAS", "epub", "not one of")],
 )
 def test_a_bad_setting_is_refused_at_once(dice: Book, monkeypatch: pytest.MonkeyPatch, name: str, value: str, said: str) -> None:
-    monkeypatch.setenv("PATH", "")
     monkeypatch.setenv(name, value)
     with pytest.raises(BookError, match=f"{name}: .*{said}"):
         built(dice)

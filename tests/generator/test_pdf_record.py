@@ -81,10 +81,9 @@ def test_interrupted_print_is_not_kept(new_record):
     assert not new_record().is_current()
 
 
-@pytest.mark.parametrize("change", ["day", "translation", "chromium", "bookstitch/pdf.py", "fonts/noto/new.ttf"])
+@pytest.mark.parametrize("change", ["day", "translation", "bookstitch/pdf.py", "fonts/noto/new.ttf"])
 def test_printer_changes_with_the_day_the_words_and_the_tools(tmp_path, monkeypatch, change):
     monkeypatch.setenv("SOURCE_DATE_EPOCH", "0")
-    monkeypatch.setattr(pdf, "chromium", lambda: str(tmp_path / "chromium"))
     monkeypatch.setattr(store, "GENERATOR", tmp_path / "bookstitch")
     monkeypatch.setattr(pdf_record, "FONT_FOLDERS", [str(tmp_path / "fonts")])
     digest_before = pdf_record.printer_digest()

@@ -23,6 +23,7 @@ async ([pageNumbers, columnPx]) => {
       failures.push([name, formula.querySelector("[data-mjx-error]").getAttribute("data-mjx-error")]);
     }
   }
+  if (canTypeset) await MathJax.typesetPromise([...document.querySelectorAll(".contents .with-formula")]);   // with the pages' macros
   await document.fonts.ready;
 
   // Chromium counts the sheets before a script can see their layout. So wide-blocks.js measures in a document of the column's width.

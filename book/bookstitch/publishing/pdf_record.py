@@ -32,10 +32,9 @@ FONT_FOLDERS = (
 
 
 def printer_digest() -> str:
-    """Return a hash of what all prints depend on: the day, the translations, Chromium, bookstitch, system fonts and packages."""
+    """Return a hash of what all prints depend on: the day, the translations, bookstitch, system fonts and packages."""
     font_tops = [Path(os.path.expanduser(name)) for name in FONT_FOLDERS]  # noqa: PTH111 (Path raises if there is no home)
-    paths = [Path(pdf.chromium() or ""), *(path for top in (store.GENERATOR, *font_tops) for path in files(top))]
-    stamps = {str(path): file_stamp(path) for path in paths}
+    stamps = {str(path): file_stamp(path) for top in (store.GENERATOR, *font_tops) for path in files(top)}
     return digest(build_day(), messages.catalog(), stamps, list(map(installed_version, PACKAGES)))
 
 
