@@ -140,7 +140,8 @@ class NoteLabels(SphinxTransform):
             return nodes.reference("", "", *link.children or [nodes.Text(section[0].astext())], refid=label)
         pending = addnodes.pending_xref("", nodes.inline("", "", *link.children), refdoc=self.env.docname, reftarget=label)
         pending.attributes |= {"refdomain": None, "reftype": "myst", "refexplicit": bool(link.children)}
-        pending.source, pending.line = link.source, link.line
+        pending.source = link.source
+        pending.line = link.line
         return pending
 
 
