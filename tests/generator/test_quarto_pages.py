@@ -74,12 +74,18 @@ SELECT 1
 Sleep.
 :::
 
+## Drills {#sec-drills .unnumbered}
+
+## Last {#sec-last}
+
 ::: {#refs}
 :::
 """
 LINKS = {
     "@sec-targets": "Chapter 1",
     "@sec-height": "Section 1.1",
+    "@sec-drills": "Drills",
+    "@sec-last": "Section 1.2",
     "@Fig-wave": "Fig. 1.1",
     "@fig-flood": "Fig. 1.2 (b)",
     "[-@fig-pair]": "1.2",
@@ -122,6 +128,7 @@ PROSE = {  # a page's text, a selector, and the texts of what that selects
     "comment": ("<!--\n```{python}\n1 / 0\n```\n-->\n\n*Fine*", "em, pre", ["Fine"]),
     "note": ("A^[See *this* and [that](https://example.org).] B", "aside.footnote p", ["See this and that."]),
     "spans": ("H~2~O, 2^10^, [under *it*]{.underline}\\index{x}.", "sub, sup, u", ["2", "10", "under it"]),
+    "dashes": ("*Ebb---flood, 1--2*, `a --b`", "em, code", ["Ebb\N{EM DASH}flood, 1\N{EN DASH}2", "a --b"]),
     "terms": ("Ebb\n: Falling water.", "dt, dd", ["Ebb", "Falling water."]),
     "unnumbered": ("![Just *this*](wave.svg)", ".bookstitch-captioned > p:last-child", ["Just this"]),
     "addresses": (
@@ -186,6 +193,7 @@ def test_a_construct_is_shown_as_quarto_shows_it(tides, name):
 @pytest.mark.slow
 def test_numbered_blocks_hold_their_content(tides):
     body = tides.body("targets")
+    assert tides.texts("targets", "h2") == ["1.1. Height", "Drills", "1.2. Last"]
     assert "{#" not in body.get_text()
     assert ":::" not in body.get_text()
     assert body.select_one("#fig-wave img")["alt"] == "A line"

@@ -12,9 +12,9 @@ from markdown_it import MarkdownIt
 from bookstitch.adoption import pages
 from bookstitch.adoption.declared import LETTERS, NUMBERS, DeclaredBook, Entry, checked, declared_file, one_or_many, text_of
 from bookstitch.config.config_files import read_yaml
+from bookstitch.notebooks.quarto_project import PROJECT_FILES
 from bookstitch.problems import BookError
 
-NAMES = ("_quarto.yml", "_quarto.yaml")
 SIGN_OF_BOOK = re.compile(rb"""^book *:|^[^#\n]*\btype *: *["']?book\b""", re.MULTILINE)
 ATTRIBUTES = re.compile(r"\s*\{((?:[-#.]|[\w-]+=)[^{}]*)\}$")  # after a heading
 UNSUPPORTED_KEYS = (
@@ -25,7 +25,7 @@ UNSUPPORTED_KEYS = (
 
 def file_in(folder: Path) -> Path | None:
     """Return the configuration of a Quarto project, which may be a book or a website."""
-    return next(filter(Path.is_file, map(folder.joinpath, NAMES)), None)
+    return next(filter(Path.is_file, map(folder.joinpath, PROJECT_FILES)), None)
 
 
 def book_file_in(folder: Path) -> Path | None:
@@ -49,7 +49,7 @@ def read(path: Path) -> DeclaredBook:
     contents = list(entries(root, items, NUMBERS if is_numbered else "", location))
     appendices = entries(root, book.get("appendices"), LETTERS if is_numbered else "", f"{path.name}: book.appendices")
     contents.append(Entry(title="Appendices", children=tuple(appendices)))
-    unread_files = [*root.glob("_quarto-*.y*ml"), *root.glob("[!._]*/_metadata.y*ml")]  # profiles, and the options of a folder
+    profiles = sorted(profile.name for profile in root.glob("_quarto-*.y*ml"))
     return DeclaredBook(
         source=path.name,
         title=text_of(options.get("title")),
@@ -57,10 +57,7 @@ def read(path: Path) -> DeclaredBook:
         language=language_of(options.get("lang", "en")),
         contents=tuple(contents),
         bibliography=[declared_file(root, name, f"{path.name}: bibliography") for name in one_or_many(options.get("bibliography"))],
-        unsupported_keys=[
-            *filter(options.get, UNSUPPORTED_KEYS),
-            *sorted(file.relative_to(root).as_posix() for file in unread_files),
-        ],
+        unsupported_keys=[*filter(options.get, UNSUPPORTED_KEYS), *profiles],
     )
 
 

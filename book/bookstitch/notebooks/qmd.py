@@ -192,8 +192,8 @@ def with_eval_roles(text: str) -> str:
     for block in MarkdownIt().disable("code").parse(text):
         for code in filter(is_inline_code, block.children or ()):
             start, end = block.map or (0, 0)
-            written, role = f"`{code.content}`", f"{{eval}}`{code.content.partition(' ')[2].strip()}`"
-            lines[start:end] = [line.replace(written, role) for line in lines[start:end]]
+            role = f"{{eval}}`{code.content.partition(' ')[2].strip()}`"
+            lines[start:end] = [line.replace(f"`{code.content}`", role) for line in lines[start:end]]
     return "\n".join(lines)
 
 

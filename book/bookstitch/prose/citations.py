@@ -1,6 +1,7 @@
 """Reads the references of Quarto and Jupyter Book 2: `@fig-tides`, `@lake2020` and `[see @lake2020, p. 3]`.
 
-Only the whole book can tell a label from a key of the bibliography, or from a word such as `@property`: see `rendering.references`.
+Only the whole book can tell a label from a key of the bibliography, or from a word such as `@property`.
+So `rendering.textbook.references` decides that.
 """
 
 from __future__ import annotations

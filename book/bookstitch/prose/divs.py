@@ -1,4 +1,4 @@
-"""Reads the divs of Pandoc and Quarto, such as `::: {.callout-note}`. `rendering.blocks` shows them.
+"""Reads the divs of Pandoc and Quarto, such as `::: {.callout-note}`. `rendering.textbook.blocks` shows them.
 
 A div may open in one cell and close in a later one, around code. So each line of colons is first read as a token of its own, and
 `nest` pairs those tokens once all cells have been read.

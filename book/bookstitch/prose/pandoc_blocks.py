@@ -18,6 +18,7 @@ from bookstitch.prose.divs import IS_QUARTO, MACRO, attributes_of, label_in
 from bookstitch.prose.pandoc_inlines import ATTRIBUTES, ATTRIBUTES_OF_PICTURE, pandoc_inlines_plugin
 
 CAPTIONED = "bookstitch-captioned"  # the class of a div whose last paragraph is a caption, even if it has no label
+UNNUMBERED = "unnumbered"  # the class of a heading
 CLOSING_ATTRIBUTES = re.compile(rf"(?:{ATTRIBUTES.pattern}|\{{-[^{{}}]*\}})\s*\Z")
 CAPTION_MARK = re.compile(r"(?:[Tt]able)?: ")
 RULE_OF_TABLE = re.compile(r"^ *(?:-{3,}(?: +-{3,})+ *$|\+[-=:]{3,}\+|\|[ :]*-+[ :]*\|)", re.MULTILINE)
@@ -80,7 +81,10 @@ def take_attributes(text: Token) -> dict[str, str]:
 
 def label_heading(tokens: list[Token]) -> None:
     opening, text, _ = tokens[-BLOCK_TOKENS:]
-    if label := label_in(take_attributes(text)):
+    attributes = take_attributes(text)
+    if UNNUMBERED in attributes or "-" in attributes:
+        opening.attrs["class"] = UNNUMBERED
+    if label := label_in(attributes):
         tokens.insert(-BLOCK_TOKENS, opening.copy(type="myst_target", nesting=0, content=label))
 
 

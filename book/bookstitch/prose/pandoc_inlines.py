@@ -1,4 +1,4 @@
-"""Reads what Pandoc adds to Markdown within a line, on a page of Quarto's: attributes, spans, notes, `H~2~O` and raw TeX.
+"""Reads what Pandoc adds to Markdown within a line, on a page of Quarto's: attributes, spans, notes, `H~2~O`, dashes and raw TeX.
 
 Attributes and shortcodes that no rule takes stay text, after a token `unsupported`, which the build reports.
 """
@@ -21,6 +21,7 @@ SHORTCODE = re.compile(r"\{\{<.*?>\}\}", re.DOTALL)
 SCRIPT = re.compile(r"(?P<mark>[~^])(?P<text>(?:\\ |[^\s~^\[\]])+)(?P=mark)")
 RAW_TEX = re.compile(r"\\[a-zA-Z]+(?:\{(?:[^{}]|\{[^{}]*\})*\})+|^\\(?:newpage|pagebreak|clearpage|noindent)\b", re.MULTILINE)
 ATTRIBUTES_OF_PICTURE = "bookstitch_attributes"  # in the meta of its token
+DASHES = {"---": "\N{EM DASH}", "--": "\N{EN DASH}"}
 TAG_BY_CLASS = {"underline": "u", "mark": "mark"}
 NOTE_COUNT = "bookstitch_notes"  # in a parser's environment
 
@@ -28,7 +29,7 @@ NOTE_COUNT = "bookstitch_notes"  # in a parser's environment
 def pandoc_inlines_plugin(parser: MarkdownIt) -> None:
     parser.inline.ruler.before("link", "pandoc_span", read_span)
     parser.inline.ruler.before("escape", "raw_tex", read_raw_tex)
-    for rule in (read_note, read_script, read_braces):
+    for rule in (read_note, read_script, read_dash, read_braces):
         parser.inline.ruler.push(rule.__name__, rule)
     parser.core.ruler.push("move_notes", move_notes)  # after the hidden divs have gone, with their notes
 
@@ -36,7 +37,8 @@ def pandoc_inlines_plugin(parser: MarkdownIt) -> None:
 def read_between(state: StateInline, start: int, end: int) -> None:
     """Add the tokens for a part of the text."""
     outer_end = state.posMax
-    state.pos, state.posMax = start, end
+    state.pos = start
+    state.posMax = end
     state.md.inline.tokenize(state)
     state.posMax = outer_end
 
@@ -76,6 +78,14 @@ def read_script(state: StateInline, silent: bool) -> bool:
     return True
 
 
+def read_dash(state: StateInline, silent: bool) -> bool:
+    dashes = next((dashes for dashes in DASHES if state.src.startswith(dashes, state.pos, state.posMax)), "")
+    if dashes and not silent:
+        state.pending += DASHES[dashes]
+    state.pos += len(dashes)
+    return bool(dashes)
+
+
 def read_raw_tex(state: StateInline, silent: bool) -> bool:
     r"""`\index{tides}` is for LaTeX alone, as in Quarto."""
     match = RAW_TEX.match(state.src, state.pos, state.posMax)
@@ -96,14 +106,16 @@ def read_braces(state: StateInline, silent: bool) -> bool:
     written_tokens = (token for token in reversed(state.tokens) if token.type != "softbreak")
     owner = next(written_tokens, None) if attributes and not state.pending.strip() else None
     if owner and owner.type in ("math_block", "math_inline_double") and label_in(attributes):
-        owner.type, owner.attrs = "math_block", {"id": label_in(attributes)}
+        owner.type = "math_block"
+        owner.attrs = {"id": label_in(attributes)}
     elif owner and owner.type == "image":
         owner.meta[ATTRIBUTES_OF_PICTURE] = attributes
         owner.attrs |= {name: attributes[name] for name in ("width", "height") if name in attributes}
         if "fig-alt" in attributes:
             owner.children = [Token("text", "", 0, content=attributes["fig-alt"])]
     elif owner and owner.type == "code_inline" and match[0].startswith("{="):
-        owner.type, owner.tag = "raw_inline", match[0][2:-1]
+        owner.type = "raw_inline"
+        owner.tag = match[0][2:-1]
     elif not (owner and owner.type in ("link_close", "code_inline")):  # theirs change only the looks
         state.push("unsupported", "", 0).info = " ".join(match[0].split())
         state.pending += match[0]

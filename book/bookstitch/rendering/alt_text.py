@@ -13,7 +13,7 @@ from bookstitch.kernels.kernel_plots import DESCRIPTION
 from bookstitch.markup import Markup, tag
 from bookstitch.messages import translate
 from bookstitch.notebooks.cell_options import OPTIONS
-from bookstitch.rendering.subfigures import subcaptions_of
+from bookstitch.rendering.textbook.subfigures import subcaptions_of
 
 TAKES_CAPTION = "bookstitch_takes_caption"  # on an image: whether the author has given it no alt text
 TEX_MARKUP = re.compile(r"\\(?:left|right|text|math[a-z]+|operatorname)(?![a-z])|\\[,;:!]|[\\{}]")

@@ -26,7 +26,7 @@ from bookstitch.rendering.boxes import render_cell, render_notebook
 from bookstitch.rendering.gallery import own_pages, render_card
 from bookstitch.rendering.headings import is_titled_section, make_sections
 from bookstitch.rendering.links import ancestors, is_output
-from bookstitch.rendering.numbering import number_as_equation
+from bookstitch.rendering.textbook.numbering import number_as_equation
 from bookstitch.stitching.build_state import build_of, page_of, source_location
 from bookstitch.stitching.cell_selection import NESTED_DEMO, BadRequest, keep_one_cell, look_up_result, misplaced_marker_error
 from bookstitch.stitching.markers import MARKER, MalformedMarker, check_text, numbers_in, parse_comment

@@ -21,8 +21,9 @@ from sphinx.util.docutils import SphinxDirective, SphinxRole
 from sphinx.util.nodes import make_refnode
 
 from bookstitch.markup import tag
-from bookstitch.rendering import blocks, references
-from bookstitch.rendering.numbering import number_as_equation
+from bookstitch.rendering.textbook import blocks, references
+from bookstitch.rendering.textbook.numbering import number_as_equation
+from bookstitch.rendering.textbook.targets import Target, target_of
 from bookstitch.sphinx_engine.myst_spellings import GLOSSARY, myst_plugin
 from bookstitch.stitching.build_state import build_of
 
@@ -157,7 +158,7 @@ class FillEmbeds(SphinxPostTransform):
 
     def fill(self, place: EmbedPlace, outer_labels: tuple[str, ...]) -> None:
         label = place["label"]
-        docname, node_id = place_of(self.env, label) or ("", "")
+        docname, node_id, *_ = target_of(self.env, label) or ("", "")
         if not docname or label in outer_labels:
             message = "cannot embed #%s: no page shows a block with that label, or the block embeds itself"
             log.warning(message, label, location=place, type="bookstitch", subtype="unsupported")
@@ -188,17 +189,7 @@ class FillEmbeds(SphinxPostTransform):
             node["refuri"] = f"{self.app.builder.get_relative_uri(page, home_page)}#{node.attributes.pop('refid')}"
 
 
-def place_of(env: Any, label: str) -> tuple[str, str] | None:
-    """Return the page and the id of whatever has a label."""
-    if theorem := getattr(env, "proof_list", {}).get(label):
-        return theorem["docname"], label
-    if equation := env.domaindata["math"]["objects"].get(label):
-        return equation[0], nodes.make_id(f"equation-{label}")
-    place: tuple[str, str] | None = env.domaindata["std"]["anonlabels"].get(label.lower())
-    return place
-
-
-class ResolveAnyLabel(references.ResolveLabels):
+class ResolveAnyLabel(SphinxPostTransform):
     """Resolves `[](#label)`, and a role that does not know its label, as `@label` is resolved. Sphinx warns of unknown labels."""
 
     default_priority = 6
@@ -206,29 +197,24 @@ class ResolveAnyLabel(references.ResolveLabels):
     def run(self, **_: Any) -> None:
         for pending in list(self.document.findall(addnodes.pending_xref)):
             is_for_label = pending["reftype"] == "myst" or (pending["refdomain"], pending["reftype"]) in ROLES
-            label = pending.get("reftargetid") or pending["reftarget"]
-            if is_for_label and references.IS_BARE not in pending and (place := place_of(self.env, label)):
-                is_link_to_page = pending["refdomain"] == "doc" and (
-                    not pending.get("reftargetid") or place[0] != pending["reftarget"]
-                )
-                if not is_link_to_page:
-                    pending.replace_self(self.link_for(pending, label, place))
+            if not is_for_label or references.IS_BARE in pending:
+                continue
+            target = target_of(self.env, pending.get("reftargetid") or pending["reftarget"])
+            names_page = pending["refdomain"] == "doc"
+            if target and (not names_page or (pending.get("reftargetid") and target.docname == pending["reftarget"])):
+                text = link_text(pending, target)
+                pending.replace_self(make_refnode(self.app.builder, pending["refdoc"], target.docname, target.node_id, text))
 
-    def link_for(self, pending: addnodes.pending_xref, label: str, place: tuple[str, str]) -> nodes.Element:
-        query = addnodes.pending_xref(**pending.attributes | {"reftarget": label, "refexplicit": False, references.IS_BARE: False})
-        with logging.suppress_logging():  # each role warns of the labels that are not for it
-            default_text = next((link.astext() for link in self.attempts(query) if isinstance(link, nodes.reference)), label)
-        _docname, _id, title = self.env.domaindata["std"]["labels"].get(label.lower(), ("", "", ""))
-        if not pending["refexplicit"]:
-            wants_title = pending["refdomain"] == "std" and pending["reftype"] == "ref"
-            content = nodes.inline("", (wants_title and title) or default_text)
-        else:
-            number = re.search(r"(?:\b[A-Z]\.)?\d[\d.]*(?=\)?$)", default_text) if default_text != title else None
-            content = nodes.inline("", "", *pending[0].children)
-            for text in list(content.findall(nodes.Text)):
-                filled_text = PLACEHOLDER.sub(lambda _: number[0] if number else default_text, text).replace("{name}", title)
-                text.parent.replace(text, nodes.Text(filled_text))
-        return make_refnode(self.app.builder, pending["refdoc"], *place, content)
+
+def link_text(pending: addnodes.pending_xref, target: Target) -> nodes.Element:
+    if not pending["refexplicit"]:
+        wants_title = (pending["refdomain"], pending["reftype"]) == ("std", "ref")
+        return nodes.inline("", (wants_title and target.title) or target.name)
+    content = nodes.inline("", "", *pending[0].children)
+    for text in list(content.findall(nodes.Text)):
+        filled_text = PLACEHOLDER.sub(lambda _: target.number or target.name, text).replace("{name}", target.title)
+        text.parent.replace(text, nodes.Text(filled_text))
+    return content
 
 
 def fold_dropdowns(_app: Sphinx, doctree: nodes.document, _docname: str) -> None:

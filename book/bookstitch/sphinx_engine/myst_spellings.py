@@ -24,6 +24,7 @@ from bookstitch import markup
 from bookstitch.config.myst_config import macros_of
 from bookstitch.notebooks.cell_options import OPTIONS
 from bookstitch.prose import outline
+from bookstitch.prose.citations import citations_plugin
 from bookstitch.prose.jupyter_cells import front_matter
 
 DIRECTIVE = re.compile(r"\{(?P<name>[\w:-]+)(?P<inline_options>\s[^{}]*)?\}\s*(?P<argument>.*)")
@@ -59,7 +60,7 @@ def myst_plugin(parser: MarkdownIt, renderer: Any) -> None:
             apply_front_matter(tokens, fields, state)
         state.tokens[:] = tokens
 
-    parser.core.ruler.after("inline", "myst_spellings", respell)
+    parser.use(citations_plugin).core.ruler.after("inline", "myst_spellings", respell)
 
 
 def mapping_in(text: str) -> dict[str, Any]:

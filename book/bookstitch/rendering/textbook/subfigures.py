@@ -16,6 +16,7 @@ from sphinx.application import Sphinx
 from sphinx.util.nodes import clean_astext, make_refnode
 
 from bookstitch.rendering.links import ancestors
+from bookstitch.rendering.textbook.targets import target_of
 from bookstitch.stitching.build_state import page_of
 
 LETTER = "bookstitch_letter"  # on the node of a panel that has one, such as "(a)"; its last child is then its caption
@@ -66,10 +67,6 @@ def subcaptions_of(node: nodes.Element) -> list[Any]:
     return [box[-1] for box in ancestors(node) if LETTER in box]
 
 
-def figure_around(box: nodes.Element) -> nodes.Element | None:
-    return next((node for node in ancestors(box) if isinstance(node, nodes.figure) and node["ids"]), None)
-
-
 def on_read(app: Sphinx, doctree: nodes.document) -> None:
     """Give each panel's label a title, for `{ref}`, and its figure's number, so that a page that cites it follows a change."""
     env = app.env
@@ -77,25 +74,16 @@ def on_read(app: Sphinx, doctree: nodes.document) -> None:
         box = doctree.ids.get(box_id)
         if box is not None and LETTER in box:
             env.domaindata["std"]["labels"][name] = (env.docname, box_id, clean_astext(box[-1]).strip())
-            if figure := figure_around(box):
+            if figure := next((node for node in ancestors(box) if isinstance(node, nodes.figure) and node["ids"]), None):
                 page_of(env).first_ids[box_id] = figure["ids"][0]
+                page_of(env).panel_letters[box_id] = box[LETTER]
 
 
 def resolve_number(app: Sphinx, env: Any, reference: addnodes.pending_xref, written_text: nodes.Element) -> nodes.Element | None:
     """Return the link for a `{numref}` to a panel, which Sphinx has found no number for."""
-    labels = env.get_domain("std")
-    if reference["reftype"] != "numref" or reference["reftarget"] not in labels.anonlabels:
+    target = target_of(env, reference["reftarget"]) if reference["reftype"] == "numref" else None
+    if not target or target.node_id not in env.bookstitch[target.docname].panel_letters:
         return None
-    docname, box_id = labels.anonlabels[reference["reftarget"]]
-    box = env.get_doctree(docname).ids[box_id]
-    figure = figure_around(box)
-    if LETTER not in box or figure is None:
-        return None
-    kind = labels.get_enumerable_node_type(figure)
-    figure_number = env.toc_fignumbers.get(docname, {}).get(kind, {}).get(figure["ids"][0])
-    if not figure_number:
-        return None
-    number = f"{'.'.join(map(str, figure_number))} {box[LETTER]}"
-    template = written_text.astext() if reference["refexplicit"] else env.config.numfig_format[kind]
-    text = nodes.inline("", template.replace("%s", number).replace("{number}", number), classes=["std", "std-numref"])
-    return make_refnode(app.builder, reference["refdoc"], docname, box_id, text)
+    name = target._replace(form=written_text.astext()).name if reference["refexplicit"] else target.name
+    text = nodes.inline("", name, classes=["std", "std-numref"])
+    return make_refnode(app.builder, reference["refdoc"], target.docname, target.node_id, text)

@@ -17,8 +17,8 @@ from myst_parser.mdit_to_docutils.base import token_line
 from bookstitch.assignments.public_version import WITHHELD
 from bookstitch.messages import translate
 from bookstitch.notebooks.cell_options import BLANK_CAPTION, OPTIONS, UNSUPPORTED
-from bookstitch.rendering.numbering import number_as_equation, number_as_table
-from bookstitch.rendering.subfigures import Panel, arrange_in_rows
+from bookstitch.rendering.textbook.numbering import number_as_equation, number_as_table
+from bookstitch.rendering.textbook.subfigures import Panel, arrange_in_rows
 from bookstitch.stitching.outputs import TEXT
 
 LAYOUT_OPTIONS = {"layout", "layout-ncol", "layout-nrow"}

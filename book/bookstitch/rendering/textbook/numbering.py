@@ -1,4 +1,4 @@
-"""Gives tables and equations their numbers, where Sphinx would give none or two.
+"""Gives tables, equations and sections their numbers, where Sphinx would give too few or too many.
 
 As in Quarto, the label `tbl-…` or `eq-…` makes an output a table or an equation. Its content does not decide, since a styled table
 may be meant as a figure.
@@ -14,7 +14,9 @@ from sphinx.application import Sphinx
 from sphinx.config import Config
 from sphinx.util.logging import getLogger
 
+from bookstitch.prose.pandoc_blocks import UNNUMBERED
 from bookstitch.rendering.links import ancestors
+from bookstitch.stitching.build_state import page_of
 
 OUTER_ENVIRONMENT = re.compile(r"\s*\\begin\{((?:equation|align|alignat|eqnarray|gather|multline)\*?)\}.*\\end\{\1\}\s*", re.DOTALL)
 OWN_TAG = re.compile(r"\\tag\b")
@@ -70,6 +72,36 @@ def as_inner_environment(tex: str) -> str:
     """Return a formula with `aligned` for `align`, and so on. MathJax refuses an outer environment inside another."""
     match = OUTER_ENVIRONMENT.fullmatch(tex)
     return tex.replace(f"{{{match[1]}}}", f"{{{INNER_ENVIRONMENTS.get(match[1].rstrip('*'), 'gathered')}}}") if match else tex
+
+
+def note_unnumbered(app: Sphinx, doctree: nodes.document) -> None:
+    sections = [section for section in doctree.findall(nodes.section) if UNNUMBERED in section["classes"]]
+    page_of(app.env).unnumbered_anchors = {f"#{section['ids'][0]}" for section in sections}
+
+
+def skip_unnumbered(_app: Sphinx, env: Any) -> list[str]:
+    """Take the numbers off the sections with Quarto's `{.unnumbered}`, and close the gaps. The event asks for pages to write."""
+    for docname, numbers in env.toc_secnumbers.items():
+        skipped = [tuple(numbers[anchor]) for anchor in env.bookstitch[docname].unnumbered_anchors if numbers.get(anchor)]
+        for entry in env.tocs[docname].findall(nodes.reference) if skipped else ():
+            entry["secnumber"] = numbers[entry["anchorname"]] = renumbered(tuple(entry.get("secnumber") or ()), skipped)
+    return []
+
+
+def renumbered(number: tuple[Any, ...], skipped: list[tuple[Any, ...]]) -> tuple[Any, ...]:
+    """Return a section's number without the skipped sections. Its first part is the chapter's, which may be a letter.
+
+    >>> renumbered(("A", 3, 1), [("A", 2)]), renumbered(("A", 2, 1), [("A", 2)])
+    (('A', 2, 1), ())
+    """
+    if any(number[: len(other)] == other for other in skipped):
+        return ()
+    parts = list(number)
+    for *parent, position in skipped:
+        level = len(parent)
+        if list(number[:level]) == parent and number[level:] > (position,):
+            parts[level] -= 1
+    return tuple(parts)
 
 
 def on_resolved(app: Sphinx, doctree: nodes.document, _docname: str) -> None:

@@ -14,7 +14,7 @@ from sphinx_design.shared import create_component
 
 from bookstitch.messages import translate
 from bookstitch.prose.divs import CONDITION, attributes_of, label_in
-from bookstitch.rendering import floats
+from bookstitch.rendering.textbook import floats
 
 # Quarto's prefixes of labels
 THEOREMS = {"thm": "theorem", "lem": "lemma", "cor": "corollary", "prp": "proposition", "cnj": "conjecture"}
@@ -132,7 +132,7 @@ def add_anchor(renderer: Any, label: str, title: str) -> None:
     anchor = nodes.raw("", f'<span id="{html.escape(label)}"></span>', format="html")
     renderer.current_node += anchor
     if title:
-        renderer.document.ids[label] = anchor
+        renderer.document.ids[label] = anchor  # or else `{numref}` would fail on it
         env = renderer.links.env
         env.get_domain("std").note_hyperlink_target(label.lower(), env.docname, label, title)
 

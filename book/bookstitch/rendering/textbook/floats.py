@@ -12,8 +12,8 @@ from markdown_it.tree import SyntaxTreeNode
 
 from bookstitch.prose.divs import attributes_of, label_in
 from bookstitch.prose.pandoc_blocks import CAPTIONED
-from bookstitch.rendering import subfigures
-from bookstitch.rendering.numbering import number_as_table
+from bookstitch.rendering.textbook import subfigures
+from bookstitch.rendering.textbook.numbering import number_as_table
 
 NUMBERED = ("fig-", "tbl-", "lst-")
 

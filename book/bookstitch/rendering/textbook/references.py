@@ -5,7 +5,6 @@ A key of the bibliography is cited through sphinxcontrib-bibtex. Any other name 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
 from docutils import nodes
@@ -15,15 +14,14 @@ from myst_parser.mdit_to_docutils.base import token_line
 from sphinx import addnodes
 from sphinx.transforms.post_transforms import SphinxPostTransform
 from sphinx.util import logging
+from sphinx.util.nodes import make_refnode
 
-from bookstitch.messages import translate
 from bookstitch.prose.citations import Item, items_of
-from bookstitch.rendering import subfigures
-from bookstitch.rendering.blocks import CALLOUTS, THEOREMS
+from bookstitch.rendering.textbook.blocks import CALLOUTS, THEOREMS
+from bookstitch.rendering.textbook.targets import target_of
 
 PREFIXES = tuple(f"{prefix}-" for prefix in ("fig", "tbl", "lst", "sec", "eq", "exr", "sol", *THEOREMS, *CALLOUTS))
 IS_BARE = "bookstitch_is_bare"  # on each link that `ResolveLabels` is to resolve: it shows only its number
-ROLES = (("std", "numref"), ("math", "eq"), ("prf", "ref"), ("std", "ref"))  # the first that knows a label makes its link
 
 
 def render_citation(renderer: Any, token: SyntaxTreeNode) -> None:
@@ -62,7 +60,8 @@ def cite(renderer: Any, token: SyntaxTreeNode, role: str, items: list[Item]) -> 
 def pending_link(renderer: Any, token: SyntaxTreeNode, item: Item, *, is_meant: bool) -> nodes.Element:
     """Unless the name ``is_meant`` as a reference, it may be a word such as `@property`, and the build doesn't miss its label."""
     link = addnodes.pending_xref("", nodes.inline("", f"@{item.key}"), refdoc=renderer.links.env.docname, refwarn=is_meant)
-    link.attributes |= {"refdomain": "std", "reftype": "numref", "reftarget": item.key, "refexplicit": False}
+    label = item.key.lower() if renderer.is_quarto else item.key  # `@Fig-tides` begins a sentence
+    link.attributes |= {"refdomain": "std", "reftype": "numref", "reftarget": label, "refexplicit": False}
     link[IS_BARE] = item.is_bare or bool(item.before)  # `[Figure @fig-tides]` brings its own word
     renderer.add_line_and_source_path(link, token)
     return link
@@ -86,34 +85,11 @@ class ResolveLabels(SphinxPostTransform):
         return bool(docname) and docname == name
 
     def resolve(self, pending: addnodes.pending_xref) -> None:
-        with logging.suppress_logging():  # each role warns of the labels that are not for it
-            link = next((node for node in self.attempts(pending) if isinstance(node, nodes.reference)), None)
-        if link is None and pending["refwarn"]:
+        if target := target_of(self.env, pending["reftarget"]):
+            text = nodes.inline("", (pending[IS_BARE] and target.number) or target.name)
+            pending.replace_self(make_refnode(self.app.builder, pending["refdoc"], target.docname, target.node_id, text))
+            return
+        if pending["refwarn"]:
             message = "%s is neither a label of the book nor a key of its bibliography"
             logging.getLogger(__name__).warning(message, pending.astext(), location=pending, type="ref", subtype="ref")
-        pending.replace_self(nodes.Text(pending.astext()) if link is None else link)
-
-    def attempts(self, pending: addnodes.pending_xref) -> Iterator[nodes.Element | None]:
-        written_label = pending["reftarget"]
-        label = pending["reftarget"] = written_label.lower()
-        for domain, role in ROLES:
-            if domain not in self.env.domaindata:
-                continue
-            resolve = self.env.get_domain(domain).resolve_xref
-            for spelling in dict.fromkeys((label, written_label)):  # only the labels of `std` are always in lower case
-                query = addnodes.pending_xref(**pending.attributes | {"refdomain": domain, "reftarget": spelling})
-                link = resolve(self.env, pending["refdoc"], self.app.builder, role, spelling, query, nodes.inline("", spelling))
-                if role == "numref" and link is None:
-                    link = subfigures.resolve_number(self.app, self.env, query, query)
-                if isinstance(link, nodes.reference) and (role == "numref" or domain == "prf"):
-                    reword(link, label, is_bare=pending[IS_BARE])
-                yield link
-
-
-def reword(link: nodes.reference, label: str, *, is_bare: bool) -> None:
-    """Take the word off "Fig. 3" for a bare reference. Sphinx calls a chapter a section."""
-    number = link.astext().partition(" ")[2]
-    if number and is_bare:
-        link[:] = [nodes.Text(number)]
-    elif label.startswith("sec-") and number.isdigit():
-        link[:] = [nodes.Text(translate("Chapter {number}", number=number))]
+        pending.replace_self(nodes.Text(pending.astext()))
