@@ -168,3 +168,13 @@ def test_with_a_pdf_the_printed_plots_have_twice_the_pixels_and_the_same_size(tm
     assert sorted(pixels // shown for shown, pixels in sharp_widths) == [1, 1, 2, 2, 2]  # the page has the first state twice
     assert [picture.image.width > 650 for sheet in sheets_of(course) for picture in sheet.images] == [True, True]
     assert "0 of 2 notebooks executed" in course.build().text
+
+
+def test_sharp_plot_keeps_the_width_that_its_cell_asks_for(tmp_path):
+    course = Course(tmp_path)
+    cell = code(PLOT)
+    cell["metadata"]["mystnb"] = {"image": {"width": "50%"}}
+    course.chapter("index", markdown("# Plots"), cell)
+    course.configure(run=True, pdf="book.pdf")
+    course.build()
+    assert course.body("index").select_one(".cell_output img")["style"] == "width: 50%;"
