@@ -170,11 +170,12 @@ def test_with_a_pdf_the_printed_plots_have_twice_the_pixels_and_the_same_size(tm
     assert "0 of 2 notebooks executed" in course.build().text
 
 
-def test_sharp_plot_keeps_the_width_that_its_cell_asks_for(tmp_path):
+@pytest.mark.parametrize("asker", ["cell", "book"])
+def test_sharp_plot_keeps_the_width_that_its_author_asks_for(tmp_path, asker):
     course = Course(tmp_path)
     cell = code(PLOT)
-    cell["metadata"]["mystnb"] = {"image": {"width": "50%"}}
+    cell["metadata"]["mystnb"] = {"image": {"width": "50%"}} if asker == "cell" else {}
     course.chapter("index", markdown("# Plots"), cell)
-    course.configure(run=True, pdf="book.pdf")
+    course.configure("nb_render_image_options = {'width': '50%'}" if asker == "book" else "", run=True, pdf="book.pdf")
     course.build()
     assert course.body("index").select_one(".cell_output img")["style"] == "width: 50%;"

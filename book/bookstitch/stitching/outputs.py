@@ -169,8 +169,6 @@ class Preparation:
         if "data" not in output:
             return
         output.get("metadata", {}).pop(trees.FINDINGS, None)
-        if cell.metadata.get("mystnb", {}).get("image", {}).keys() & {"width", "height"}:
-            output.get("metadata", {}).pop("image/png", None)  # MyST-NB would prefer a sharp plot's own size to the author's
         try:
             output.data = translated_output(rank_by_mime_type(output.data, self.showable_types, self.models))
         except LookupError as error:
