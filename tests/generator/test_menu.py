@@ -110,11 +110,11 @@ def test_title_leaves_with_its_file() -> None:
     assert toc_file.read_contents(toc_text)["chapters"] == [{"file": "b"}]
 
 
-def test_text_for_r_markdown_is_named_when_it_is_left_out(tmp_path: Path) -> None:
+def test_text_for_quarto_is_named_when_it_is_left_out(tmp_path: Path) -> None:
     course = Course(tmp_path)
     course.chapter("a", markdown("# A"))
-    course.write("syllabus.Rmd", "We meet on Mondays.")
-    assert "to be pages:\n  ./: syllabus.Rmd" in "\n".join(adopt(tmp_path, run=False))
+    course.write("syllabus.qmd", "We meet on Mondays.")
+    assert "to be pages:\n  ./: syllabus.qmd" in "\n".join(adopt(tmp_path, run=False))
 
 
 @pytest.mark.slow

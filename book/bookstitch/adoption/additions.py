@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from bookstitch import advice
-from bookstitch.adoption import course, pages, repository, toc_file, toc_insertion
+from bookstitch.adoption import course, listings, pages, repository, toc_file, toc_insertion
 from bookstitch.adoption.outline import Outline
 from bookstitch.config.config_files import is_adopted_course
 from bookstitch.files import write_atomically
@@ -36,15 +36,15 @@ def add(root: Path, paths: list[Path]) -> list[str]:
     if not new_pages and unlisted_files == named_files:
         raise BookError(map(advice.printable, notes))
     if not new_pages:
-        return [*notes, course.NO_NEW_PAGES]
+        return [*notes, listings.NO_NEW_PAGES]
 
     write_atomically(toc_path, toc_insertion.with_pages(toc_text, Outline(root, survey.pages), new_pages))
     toc_file.remember_pages(root, new_pages)
     new_paths = [root / page for page in new_pages]
     return [
         *notes,
-        *course.page_listing(new_pages),
-        *course.notes_on_gone_files(root, toc_text),
+        *listings.page_listing(new_pages),
+        *listings.notes_on_gone_files(root, toc_text),
         *repository.guard(settings, new_paths),
         *course.notes_on_answer_cells(configuration, new_paths),
     ]
