@@ -53,6 +53,13 @@ EXAMPLES = {  # the cells, a selector, and the texts that it finds
     "hidden": (["::: {.content-hidden}\n*no*\n:::\n::: {.content-hidden when-format=pdf}\n*yes*\n:::"], "em", ["yes"]),
     "spanning": (["::: {.content-hidden}", ran("1"), "*no*\n:::\n*yes*", ran("2")], "em, pre", ["yes", "2"]),
     "solution": (["::: {.callout-tip collapse=true}", ran("1"), ":::", ran("2")], "details pre", ["1"]),
+    "hidden blocks": (["::: {.content-hidden}\n::: a\n:::{note}\n:::{tip}\n:::\n:::\n:::\n*no*\n:::\n*yes*"], "em", ["yes"]),
+    "removed opening": (
+        [with_metadata(markdown("*no*\n::: {.hidden}"), tags=["remove-cell"]), "*no*\n:::\n*yes*"],
+        "em",
+        ["yes"],
+    ),
+    "labelled": (["::: {#exr-a}\n*a*\n:::\n::: {.panel-tabset}\n*b*\n:::\n::: {#exr-a}\n*c*\n:::"], "em", ["a", "b", "c"]),
     "macros": (["::: {.hidden}\n$$\\def\\R{R}$$\n:::"], "div.math", [r"\[\def\R{R}\]"]),
     "titled": ([":::tip *Rest*\n*now*\n:::"], "em", ["Rest", "now"]),
     "mistyped": (["$$\na\n$$\n\n:::{nite} *Title*\n*Body*\n:::\n```{grph}\na --> b\n```"], "em, pre", ["Title", "Body", "a --> b"]),

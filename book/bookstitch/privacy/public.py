@@ -31,13 +31,13 @@ from bookstitch.files import is_inside, write_atomically
 from bookstitch.notebooks import qmd
 from bookstitch.notebooks.discovery import Notebook, empty_notebook, is_notebook, load, read_notebook
 from bookstitch.notebooks.results import Result, prepare_notebook, with_outputs
+from bookstitch.prose.divs import REMOVING_TAGS
 from bookstitch.widgets.trees import FINDINGS
 
 SIGNS_OF_MARKS = re.compile(rb"""(BEGIN|END) (SOLUTION|HIDDEN TEST|MARK SCHEME|TESTS)|# ?SOLUTION|nbgrader["']?\s*[:=]""")
 # Colab notes a user's name and picture in each cell. papermill and editors note paths and times.
 TRACES = {"colab", "executionInfo", "outputId", "papermill", "interpreter", "vscode", "ExecuteTime"}
 SAME_ADDRESS = "same-address"  # the cache's folder for the copies that keep their originals' addresses in `_downloads`
-REMOVING_TAGS = {"remove-cell", "remove_cell"}
 SCRIPT_LANGUAGES = {".py": "python", ".r": "r", ".jl": "julia", ".m": "matlab", ".java": "java", ".c": "c", ".cpp": "c++"}
 SCRIPT_LANGUAGES |= {".h": "c", ".js": "javascript", ".rs": "rust", ".scala": "scala", ".sh": "bash", ".sql": "sql"}
 SCRIPT_LANGUAGES |= {".ts": "javascript", ".go": "c", ".cs": "c", ".hpp": "c++", ".f90": "fortran", ".tex": "latex"}

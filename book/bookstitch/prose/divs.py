@@ -18,13 +18,14 @@ from markdown_it.token import Token
 from mdit_py_plugins.colon_fence import colon_fence_plugin
 
 OPENING = re.compile(r":::+\s*(?P<attributes>\{\s*(?:[.#}]|[\w-]+=).*|callout\b.*)")
-OPENING_IN_QUARTO = re.compile(rf"{OPENING.pattern[:-1]}|[\w-]+[\s:]*$)")  # elsewhere, `::: name` is a block of MyST
+OPENING_WITH_NAME = re.compile(rf"{OPENING.pattern[:-1]}|[\w-]+[\s:]*$)")
 CLOSING = re.compile(":::+")
 ATTRIBUTE = re.compile(r"""(?P<name>[.#]?[\w-]+)(?:=(?:"(?P<double>[^"]*)"|'(?P<single>[^']*)'|(?P<bare>[^\s}]*)))?""")
 CONDITION = re.compile("when-|unless-|content-(hidden|visible)$")
 MACRO = re.compile(r"\\(?:(?:re)?newcommand|providecommand|def|DeclareMathOperator)\b")
 IS_QUARTO = "bookstitch_is_quarto"  # in a parser's options: it reads a page of Quarto's
-OPEN_COUNT = "bookstitch_open_divs"  # in a parser's environment, which the cells of a notebook share
+OPEN_DIVS = "bookstitch_open_divs"  # in the environment that a notebook's cells share: whether each open div is hidden
+REMOVING_TAGS = {"remove-cell", "remove_cell"}
 CELL_END = "nb_cell_markdown_close"
 PAGE_END = "nb_finalise"
 INTERRUPTS = ["paragraph", "reference", "blockquote", "list"]
@@ -35,7 +36,7 @@ def divs_plugin(parser: MarkdownIt) -> None:
 
     def nest_all(state: StateCore) -> None:
         state.tokens = nest(state.tokens)
-        state.env.pop(OPEN_COUNT, None)
+        state.env.pop(OPEN_DIVS, None)
 
     parser.block.ruler.after("code", "div", read_colons, {"alt": INTERRUPTS})
     parser.block.ruler.at("html_block", read_html, {"alt": INTERRUPTS[:3]})
@@ -46,15 +47,17 @@ def read_colons(state: StateBlock, line: int, _end_line: int, silent: bool) -> b
     if not state.src.startswith(":::", state.bMarks[line] + state.tShift[line]) or state.is_code_block(line):
         return False
     text = state.src[state.bMarks[line] : state.eMarks[line]].strip()
-    opening = (OPENING_IN_QUARTO if state.md.options.get(IS_QUARTO) else OPENING).match(text)
-    open_count = state.env.get(OPEN_COUNT, 0)
-    if not opening and not (open_count and CLOSING.fullmatch(text)):
+    hidings: list[bool] = state.env.setdefault(OPEN_DIVS, [])
+    is_closing = bool(hidings and CLOSING.fullmatch(text))
+    # `::: name` is MyST's, unless it stands among Pandoc's divs. In a hidden div, no block of MyST may take a closing line.
+    opening = (OPENING_WITH_NAME if hidings or state.md.options.get(IS_QUARTO) else OPENING).match(text)
+    if not (is_closing or opening or any(hidings)):
         return False
     if not silent:
-        token = state.push("div_opening" if opening else "div_closing", "div", 0)
+        token = state.push("div_closing" if is_closing else "div_opening", "div", 0)
         token.info = opening["attributes"] if opening else ""
         token.map = [line, line + 1]
-        state.env[OPEN_COUNT] = open_count + (1 if opening else -1)
+        hidings[:] = hidings[:-1] if is_closing else [*hidings, is_hidden(attributes_of(token.info))]
         state.line = line + 1
     return True
 
@@ -161,11 +164,24 @@ def remove_hidden_cells(cells: list[Any]) -> None:
         return
     shown_cells = {id(token.meta.get("cell")) for token in tokens_of(cells, plain_parser())}
     for cell in cells:
+        metadata = cell.setdefault("metadata", {})
+        tags = metadata.get("tags", [])
         if cell["cell_type"] == "code" and id(cell) not in shown_cells:
-            metadata = cell.setdefault("metadata", {})
-            metadata["tags"] = [*metadata.get("tags", []), "remove-cell"]
+            metadata["tags"] = [*tags, "remove-cell"]
+        elif cell["cell_type"] == "markdown" and REMOVING_TAGS.intersection(tags):  # it may open or close a div of other cells
+            cell["source"] = "\n".join(bare_colons(cell["source"]))
+            metadata["tags"] = [tag for tag in tags if tag not in REMOVING_TAGS]
+
+
+def bare_colons(text: str) -> Iterator[str]:
+    """Yield lines that open and close the same divs as a text, and show nothing."""
+    for line in re.findall(r"(?m)^:::.*", text):
+        if line.strip(": "):
+            yield "::: {.content-hidden}" if is_hidden(attributes_of(line)) else "::: {.content-visible}"
+        else:
+            yield line
 
 
 @cache
 def plain_parser() -> MarkdownIt:
-    return MarkdownIt("commonmark", {IS_QUARTO: True}).use(colon_fence_plugin).use(divs_plugin).disable("inline")
+    return MarkdownIt("commonmark").use(colon_fence_plugin).use(divs_plugin).disable("inline")

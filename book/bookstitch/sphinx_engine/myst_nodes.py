@@ -233,4 +233,4 @@ def anchor_proofs(_app: Sphinx, doctree: nodes.document, _docname: str) -> None:
     """Move a proof's label to its content, since sphinx-proof writes no element for the proof itself."""
     for proof in doctree.findall(nodes.Element):
         if proof.tagname == "proof_node":
-            proof[0]["ids"] += proof["ids"]
+            next(proof.findall(nodes.admonition))["ids"] += proof["ids"]

@@ -22,27 +22,50 @@ THEOREMS |= {"def": "definition", "exm": "example", "alg": "algorithm", "rem": "
 CALLOUTS = ("nte", "tip", "wrn", "imp", "cau")
 DIRECTIVE_BY_PREFIX = {"exr": "exercise", **{prefix: f"prf:{kind}" for prefix, kind in THEOREMS.items()}}
 MARGIN_CLASSES = {"column-margin", "aside"}
+KNOWN_CLASSES = {*MARGIN_CLASSES, "columns", "column"}
 
 
 def render_div(renderer: Any, div: SyntaxTreeNode) -> None:
+    """Only a page of Quarto's has numbered divs, tabs and columns. Elsewhere a label is an anchor of its page alone."""
+    attributes = attributes_of(div.info)
+    kind, title = callout_of(attributes)
+    if kind and div.children:
+        render_callout(renderer, div, kind, title)
+    elif renderer.is_quarto:
+        render_quartos_div(renderer, div)
+    else:
+        render_plain(renderer, div, floats.nodes_of(renderer, div.children))
+
+
+def render_quartos_div(renderer: Any, div: SyntaxTreeNode) -> None:
     attributes = attributes_of(div.info)
     label = label_in(attributes).lower()
-    directive = DIRECTIVE_BY_PREFIX.get(label.partition("-")[0])
-    kind, title = callout_of(attributes)
+    directive = DIRECTIVE_BY_PREFIX.get(label.partition("-")[0], "")
+    extension = "sphinx_exercise" if directive == "exercise" else "sphinx_proof" if directive else ""
+    extension = "sphinx_design" if "panel-tabset" in attributes else extension
     if floats.is_float(div):
         floats.render_float(renderer, div)
-    elif directive and renderer.is_directive(directive):
+    elif extension and extension not in renderer.links.env.config.extensions:
+        renderer.name_unsupported(f"{div.info} without {extension} in `extensions`", div)
+        render_plain(renderer, div, floats.nodes_of(renderer, div.children))
+    elif directive:
         render_theorem(renderer, div, directive, label)
+    elif "panel-tabset" in attributes:
+        render_tabs(renderer, div)
     elif label == "refs" and renderer.is_directive("bibliography"):
         renderer.current_node += renderer.run_directive("bibliography", "", "", token_line(div, 0))
-    elif "panel-tabset" in attributes and renderer.is_directive("tab-set"):
-        render_tabs(renderer, div)
-    elif kind and div.children:
-        render_callout(renderer, div, kind, title)
+    elif "solution" in attributes or label.startswith("sol-"):
+        render_callout(renderer, div, "hint", translate("Solution"))
+    elif "proof" in attributes:
+        render_callout(renderer, div, "proof", translate("Proof"))
+    elif "remark" in attributes:
+        render_callout(renderer, div, "note", translate("Remark"))
     else:
-        if directive or "panel-tabset" in attributes:
-            renderer.name_unsupported(f"{div.info} without sphinx_design, sphinx_proof and sphinx_exercise in `extensions`", div)
-        render_plain(renderer, div)
+        classes = {name for name, value in attributes.items() if not value and not name.startswith("#")}
+        if unknown_classes := sorted(name for name in classes - KNOWN_CLASSES if not CONDITION.match(name)):
+            renderer.mention(f"shows the block .{unknown_classes[0]} without a style of its own", token_line(div, 0))
+        render_plain(renderer, div, floats.body_of(renderer, div))
+        renderer.current_node[-1]["classes"] += ["margin"] if classes & MARGIN_CLASSES else []
 
 
 def callout_of(attributes: dict[str, str]) -> tuple[str, str]:
@@ -51,12 +74,6 @@ def callout_of(attributes: dict[str, str]) -> tuple[str, str]:
         if name.startswith("callout"):
             kind = name.removeprefix("callout-") if name.removeprefix("callout-") in admonitionlabels else "note"
             return kind, str(admonitionlabels[kind])
-        if name == "proof":
-            return name, translate("Proof")
-        if name == "remark":
-            return "note", translate("Remark")
-        if name == "solution" or name.startswith("#sol-"):
-            return "hint", translate("Solution")
     return "", ""
 
 
@@ -76,8 +93,7 @@ def render_callout(renderer: Any, div: SyntaxTreeNode, kind: str, default_title:
     title = nodes.title()
     with renderer.current_node_context(title):
         renderer.nested_render_text(take_title(div) or default_title, token_line(div, 1) - 1, inline=True)
-    if label := label_in(attributes):
-        add_anchor(renderer, label, title.astext())
+    add_anchor(renderer, label_in(attributes), title.astext())
     callout = nodes.admonition("", title, classes=[kind])
     with renderer.current_node_context(callout, append=True):
         renderer.render_children(div)
@@ -113,25 +129,20 @@ def render_tabs(renderer: Any, div: SyntaxTreeNode) -> None:
         renderer.current_node += tabs
 
 
-def render_plain(renderer: Any, div: SyntaxTreeNode) -> None:
-    """Show a div's title and its body, in columns or in the margin if it asks for that."""
+def render_plain(renderer: Any, div: SyntaxTreeNode, body: list[nodes.Node]) -> None:
     attributes = attributes_of(div.info)
-    line = token_line(div, 0)
-    if label := label_in(attributes):
-        add_anchor(renderer, label, attributes.get("title", ""))
-    render_title(renderer, attributes.get("title", ""), line)
-    classes = [name for name, value in attributes.items() if not value and not name.startswith("#") and not CONDITION.match(name)]
-    is_in_margin = not MARGIN_CLASSES.isdisjoint(classes)
-    if renderer.is_quarto and not is_in_margin and (styles := [name for name in classes if name not in ("columns", "column")]):
-        renderer.mention(f"shows the block .{styles[0]} without a style of its own", line)
-    renderer.current_node += nodes.container("", *floats.body_of(renderer, div), classes=["margin"] * is_in_margin, is_div=True)
+    add_anchor(renderer, label_in(attributes), "")
+    render_title(renderer, attributes.get("title", ""), token_line(div, 0))
+    renderer.current_node += nodes.container("", *body, is_div=True)
 
 
 def add_anchor(renderer: Any, label: str, title: str) -> None:
-    """With a title, `@label` can show that. Sphinx itself knows the titles only of sections and figures."""
+    """Let `@tip-rest` show the title of its callout. Sphinx itself knows the titles only of sections and figures."""
+    if not label:
+        return
     anchor = nodes.raw("", f'<span id="{html.escape(label)}"></span>', format="html")
     renderer.current_node += anchor
-    if title:
+    if renderer.is_quarto and label.partition("-")[0] in (*CALLOUTS, "sol"):
         renderer.document.ids[label] = anchor  # or else `{numref}` would fail on it
         env = renderer.links.env
         env.get_domain("std").note_hyperlink_target(label.lower(), env.docname, label, title)

@@ -6,7 +6,6 @@ Such a cell has its numbers even while it has no outputs, so that no number chan
 from __future__ import annotations
 
 from itertools import zip_longest
-from math import ceil
 from typing import Any
 
 from docutils import nodes
@@ -16,12 +15,10 @@ from myst_parser.mdit_to_docutils.base import token_line
 
 from bookstitch.assignments.public_version import WITHHELD
 from bookstitch.messages import translate
-from bookstitch.notebooks.cell_options import BLANK_CAPTION, OPTIONS, UNSUPPORTED
-from bookstitch.rendering.textbook.numbering import number_as_equation, number_as_table
-from bookstitch.rendering.textbook.subfigures import Panel, arrange_in_rows
+from bookstitch.notebooks.cell_options import BLANK_CAPTION, LAYOUT_OPTIONS, OPTIONS, UNSUPPORTED
+from bookstitch.rendering.textbook.numbering import add_label, number_as_equation, number_as_table, numbered_listing
+from bookstitch.rendering.textbook.subfigures import Panel, arrange, row_lengths
 from bookstitch.stitching.outputs import TEXT
-
-LAYOUT_OPTIONS = {"layout", "layout-ncol", "layout-nrow"}
 
 
 def number_outputs(renderer: Any, cell: SyntaxTreeNode, boxes: list[nodes.container]) -> None:
@@ -73,18 +70,15 @@ class NumberedCell:
     def number_code(self, input_box: nodes.Element) -> None:
         if "lst-cap" not in self.options and "lst-label" not in self.options:
             return
-        caption = nodes.caption("", "", *self.inline_nodes(self.options.get("lst-cap", "")) or [nodes.Text(BLANK_CAPTION)])
-        listing = nodes.container("", caption, *input_box.children, literal_block=True, classes=["literal-block-wrapper"])
-        input_box[:] = [listing]
-        if label := self.options.get("lst-label"):
-            listing["names"].append(nodes.fully_normalize_name(label))
-            self.renderer.document.note_explicit_target(listing, listing)
+        caption = self.inline_nodes(self.options.get("lst-cap", ""))
+        input_box[:] = [numbered_listing(input_box.children, caption)]
+        add_label(self.renderer.document, input_box[0], self.options.get("lst-label", ""))
 
     def number_outputs(self, box: nodes.Element) -> None:
         caption = self.options.get("caption")
         if captions := self.options.get("captions"):
-            numbered_plots = enumerate(zip_longest(self.take_plots(box, len(captions)), captions, fillvalue=""), 1)
-            figures = [self.figure(plot, text, self.part_label(number)) for number, (plot, text) in numbered_plots]
+            numbered_plots = enumerate(zip_longest(self.take_plots(box, len(captions)), captions), 1)
+            figures = [self.figure(plot, text or "", self.part_label(number)) for number, (plot, text) in numbered_plots]
             box += self.grid([Panel([figure], [], "") for figure in figures])
         elif "subcaptions" in self.options or LAYOUT_OPTIONS & self.options.keys():
             grid = self.grid(self.take_panels(box))
@@ -108,7 +102,7 @@ class NumberedCell:
             return [Panel(plot, [], "") for plot in self.take_plots(box, 1)]
         subcaptions = self.options["subcaptions"]
         # `fig-subcap: true` does not say how many panels a run will make.
-        guessed_count = 1 if box.children else max(2, sum(self.row_lengths(2)))
+        guessed_count = 1 if box.children else max(2, sum(row_lengths(self.options, 2)))
         panels = []
         for number, (plot, text) in enumerate(zip_longest(self.take_plots(box, len(subcaptions) or guessed_count), subcaptions), 1):
             caption = self.inline_nodes("" if self.is_withheld else text or "")
@@ -119,16 +113,7 @@ class NumberedCell:
         return f"{self.label}-{number}" if self.label else ""
 
     def grid(self, panels: list[Panel]) -> nodes.Element:
-        return arrange_in_rows(self.renderer.document, panels, self.row_lengths(len(panels)))
-
-    def row_lengths(self, panel_count: int) -> list[int]:
-        """Return the number of panels in each row. `layout` lists their widths, of which a negative one is a gap."""
-        if layout := self.options.get("layout"):
-            rows = layout if all(isinstance(row, list) for row in layout) else [layout]
-            return [sum(not str(width).startswith("-") for width in row) for row in rows]
-        if row_count := self.options.get("layout-nrow"):
-            return [self.options.get("layout-ncol") or ceil(panel_count / row_count)]
-        return [self.options.get("layout-ncol", 1)]
+        return arrange(self.renderer.document, panels, self.options)
 
     def figure(self, content: list[nodes.Node], caption: str, label: str) -> nodes.Element:
         shown_caption = "" if self.is_withheld else caption.strip()

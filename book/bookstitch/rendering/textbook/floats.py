@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import json
-from contextlib import suppress
-from math import ceil
 from typing import Any
 
 from docutils import nodes
 from markdown_it.tree import SyntaxTreeNode
 
+from bookstitch.notebooks.cell_options import LAYOUT_OPTIONS, OPTIONS, set_option
 from bookstitch.prose.divs import attributes_of, label_in
 from bookstitch.prose.pandoc_blocks import CAPTIONED
 from bookstitch.rendering.textbook import subfigures
-from bookstitch.rendering.textbook.numbering import number_as_table
+from bookstitch.rendering.textbook.numbering import add_label, caption_of, number_as_table, numbered_listing
 
 NUMBERED = ("fig-", "tbl-", "lst-")
 
@@ -30,18 +28,14 @@ def render_float(renderer: Any, div: SyntaxTreeNode) -> None:
     block: nodes.Element
     if not label.startswith(NUMBERED):  # Sphinx would number any figure that has a caption
         block = nodes.container("", *body, nodes.paragraph("", "", *caption), classes=[CAPTIONED], is_div=True)
+    elif label.startswith("lst-"):
+        block = numbered_listing(body, caption)
     else:
-        caption_node = nodes.caption("", "", *caption or [nodes.Text("\N{NO-BREAK SPACE}")])  # without one, it would get no label
-        if label.startswith("lst-"):
-            block = nodes.container("", caption_node, *body, literal_block=True, classes=["literal-block-wrapper"])
-        else:
-            block = nodes.figure("", *body, caption_node, classes=["bookstitch-excerpt"])
-        if label.startswith("tbl-"):
-            number_as_table(block)
+        block = nodes.figure("", *body, caption_of(caption), classes=["bookstitch-excerpt"])
+    if label.startswith("tbl-"):
+        number_as_table(block)
     renderer.add_line_and_source_path(block, div)
-    if label:
-        block["names"].append(nodes.fully_normalize_name(label))
-        renderer.document.note_explicit_target(block, block)
+    add_label(renderer.document, block, label)
     renderer.current_node += block
 
 
@@ -57,7 +51,7 @@ def body_of(renderer: Any, div: SyntaxTreeNode) -> list[nodes.Node]:
     """Return a div's content, as a grid if it asks for columns or is a figure of figures."""
     has_subfigures = is_float(div) and any(map(is_float, div.children))
     attributes = attributes_of(div.info)
-    if not (has_subfigures or "columns" in attributes or any(name.startswith("layout") for name in attributes)):
+    if not (has_subfigures or "columns" in attributes or LAYOUT_OPTIONS.intersection(attributes)):
         return nodes_of(renderer, div.children)
     panels = []
     for child in div.children:
@@ -66,18 +60,10 @@ def body_of(renderer: Any, div: SyntaxTreeNode) -> list[nodes.Node]:
             panels.append(subfigures.Panel(body_of(renderer, child), caption, label_in(attributes_of(child.info))))
         elif content := nodes_of(renderer, [child]):
             panels.append(subfigures.Panel(content, [], ""))
-    return [subfigures.arrange_in_rows(renderer.document, panels, row_lengths(attributes, len(panels)))]
-
-
-def row_lengths(attributes: dict[str, str], panel_count: int) -> list[int]:
-    with suppress(KeyError, ValueError):
-        return [int(attributes["layout-ncol"])]
-    with suppress(KeyError, ValueError, ZeroDivisionError):
-        return [ceil(panel_count / int(attributes["layout-nrow"]))]
-    with suppress(KeyError, ValueError, TypeError, IndexError):
-        rows = json.loads(attributes["layout"])
-        return [sum(width > 0 for width in row) for row in (rows if isinstance(rows[0], list) else [rows])]
-    return [panel_count if "columns" in attributes else 1]
+    metadata: dict[str, Any] = {OPTIONS: {"layout-nrow": 1} if "columns" in attributes else {}}
+    for name in LAYOUT_OPTIONS.intersection(attributes):
+        set_option(metadata, name, attributes[name])  # as for a cell
+    return [subfigures.arrange(renderer.document, panels, metadata[OPTIONS])]
 
 
 def nodes_of(renderer: Any, blocks: list[SyntaxTreeNode]) -> list[nodes.Node]:

@@ -14,6 +14,7 @@ from sphinx.application import Sphinx
 from sphinx.config import Config
 from sphinx.util.logging import getLogger
 
+from bookstitch.notebooks.cell_options import BLANK_CAPTION
 from bookstitch.prose.pandoc_blocks import UNNUMBERED
 from bookstitch.rendering.links import ancestors
 from bookstitch.stitching.build_state import page_of
@@ -35,6 +36,20 @@ def visit_in_latex(writer: Any, figure: TableFigure) -> None:
 
 def depart_in_latex(writer: Any, figure: TableFigure) -> None:
     writer.depart_figure(figure)
+
+
+def add_label(document: nodes.document, node: Any, label: str) -> None:
+    if label:
+        node["names"].append(nodes.fully_normalize_name(label))
+        document.note_explicit_target(node, node)
+
+
+def caption_of(text: list[nodes.Node]) -> nodes.caption:
+    return nodes.caption("", "", *text or [nodes.Text(BLANK_CAPTION)])
+
+
+def numbered_listing(code: list[nodes.Node], caption: list[nodes.Node]) -> nodes.Element:
+    return nodes.container("", caption_of(caption), *code, literal_block=True, classes=["literal-block-wrapper"])
 
 
 def number_as_table(figure: nodes.Element) -> None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from itertools import chain, count, product, repeat
+from math import ceil
 from string import ascii_lowercase
 from typing import Any, NamedTuple
 
@@ -16,6 +17,7 @@ from sphinx.application import Sphinx
 from sphinx.util.nodes import clean_astext, make_refnode
 
 from bookstitch.rendering.links import ancestors
+from bookstitch.rendering.textbook.numbering import add_label
 from bookstitch.rendering.textbook.targets import target_of
 from bookstitch.stitching.build_state import page_of
 
@@ -28,17 +30,21 @@ class Panel(NamedTuple):
     label: str  # may be empty
 
 
-def arrange(document: nodes.document, panels: list[Panel], columns: int) -> nodes.Element:
-    """Return a grid to put into a numbered figure. A panel gets a letter if it has a caption or a label."""
-    return arrange_in_rows(document, panels, [columns])
+def row_lengths(options: dict[str, Any], panel_count: int) -> list[int]:
+    """Return the number of panels in each row, by Quarto's options. `layout` lists their widths; a negative one is a gap."""
+    if layout := options.get("layout"):
+        rows = layout if all(isinstance(row, list) for row in layout) else [layout]
+        return [sum(not str(width).startswith("-") for width in row) for row in rows]
+    return [options.get("layout-ncol") or ceil(panel_count / (options.get("layout-nrow") or panel_count or 1))]
 
 
-def arrange_in_rows(document: nodes.document, panels: list[Panel], row_lengths: list[int]) -> nodes.Element:
-    """Return a grid whose rows have these numbers of columns. Further rows are like the last."""
+def arrange(document: nodes.document, panels: list[Panel], options: dict[str, Any]) -> nodes.Element:
+    """Return a grid of panels. A panel gets a letter if it has a caption or a label. Further rows are like the last."""
     letters = ("".join(letter) for length in count(1) for letter in product(ascii_lowercase, repeat=length))
     boxes = [make_box(document, panel, next(letters) if panel.caption or panel.label else "") for panel in panels]
     grid = div("bookstitch-panels")
-    lengths = chain(row_lengths, repeat(row_lengths[-1]))
+    *first_lengths, last_length = row_lengths(options, len(panels))
+    lengths = chain(first_lengths, repeat(last_length))
     while boxes:
         length = max(next(lengths), 1)
         gaps = [div("bookstitch-gap") for _ in range(length - len(boxes))]  # they keep the last panels as narrow as the others
@@ -56,9 +62,7 @@ def make_box(document: nodes.document, panel: Panel, letter: str) -> nodes.Eleme
     if letter:
         box[LETTER] = f"({letter})"
         box += nodes.paragraph("", f"{box[LETTER]} ", *panel.caption, classes=["bookstitch-subcaption"])
-    if panel.label:
-        box["names"].append(nodes.fully_normalize_name(panel.label))
-        document.note_explicit_target(box, box)
+    add_label(document, box, panel.label)
     return box
 
 
@@ -71,7 +75,7 @@ def on_read(app: Sphinx, doctree: nodes.document) -> None:
     """Give each panel's label a title, for `{ref}`, and its figure's number, so that a page that cites it follows a change."""
     env = app.env
     for name, box_id in doctree.nameids.items():
-        box = doctree.ids.get(box_id)
+        box: Any = doctree.ids.get(box_id)
         if box is not None and LETTER in box:
             env.domaindata["std"]["labels"][name] = (env.docname, box_id, clean_astext(box[-1]).strip())
             if figure := next((node for node in ancestors(box) if isinstance(node, nodes.figure) and node["ids"]), None):
