@@ -8,6 +8,7 @@ import pytest
 from bookmaker import markdown, printed, ran
 from bookstitch.adoption.course import adopt
 from coursemaker import PICTURE, Course
+from sitefiles import files_with
 
 PROJECT = r"""
 project:
@@ -257,3 +258,15 @@ def test_two_pages_may_have_theorems_without_labels(tmp_path: Path) -> None:
     course.command("init")
     course.append("conf.py", "bookstitch_workers = 1")
     course.build("-W")
+
+
+def test_subfigures_cards_and_a_hidden_solution(tmp_path: Path) -> None:
+    course = myst_course(tmp_path)
+    figure = ":::{figure}\n:label: pair\n![Ebb](dot.svg)\n![Flood](dot.svg)\n\nBoth.\n:::"
+    cards = "::::{grid} 2\n:::{card} Blocks\n:link: blocks.md\nGo.\n:::\n::::"
+    solution = ":::{exercise}\n:label: count\nCount.\n:::\n:::{solution} count\n:hidden:\nquagga\n:::"
+    course.write("index.md", "\n\n".join(["# Home", figure, cards, solution]))
+    course.build("-W")
+    assert course.texts("index", "#pair .bookstitch-subcaption, #pair .caption-text") == ["(a) Ebb", "(b) Flood", "Both."]
+    assert course.body("index").select_one(".sd-col .sd-card a")["href"] == "blocks.html"
+    assert files_with(course.root, "quagga") == []

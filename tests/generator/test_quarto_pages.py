@@ -42,6 +42,8 @@ Both.
 | 1 | 2 |
 : Heights {#tbl-heights}
 
+\\begin{align} c &= 3 \\end{align}
+
 The speed is
 $$ v = L / T $$ {#eq-Speed}
 
@@ -129,6 +131,12 @@ PROSE = {  # a page's text, a selector, and the texts of what that selects
     "note": ("A^[See *this* and [that](https://example.org).] B", "aside.footnote p", ["See this and that."]),
     "spans": ("H~2~O, 2^10^, [under *it*]{.underline}\\index{x}.", "sub, sup, u", ["2", "10", "under it"]),
     "dashes": ("*Ebb---flood, 1--2*, `a --b`", "em, code", ["Ebb\N{EM DASH}flood, 1\N{EN DASH}2", "a --b"]),
+    "lettered": (
+        "b) One\nc) Two\n   (i) Three\n\nB. Russell",
+        "ol.loweralpha[start='2'] > li > p, ol.lowerroman p",
+        ["One", "Two", "Three"],
+    ),
+    "formula": ("```{python}\nm = 2.5\n```\nSo $x = `{python} m`$.", ".math", ["\\(x = 2.5\\)"]),
     "terms": ("Ebb\n: Falling water.", "dt, dd", ["Ebb", "Falling water."]),
     "unnumbered": ("![Just *this*](wave.svg)", ".bookstitch-captioned > p:last-child", ["Just this"]),
     "addresses": (
@@ -222,6 +230,10 @@ def test_what_quarto_hides_is_nowhere_in_the_site(tmp_path):
         "foreign.qmd": "# G\n\n```{ojs}\n//| echo: false\nquagga = 1\n```",
         "sheet.qmd": "# H\n\n```{python}\n### BEGIN SOLUTION\nquagga = 1\n### END SOLUTION\n```",
         "html.qmd": f"# I\n\n<div>x</div>\n{hidden}quagga\n:::",
+        "listing.qmd": "# K\n\n```{.python .content-hidden}\nquagga\n```",
+        "printed.qmd": "# L\n\n```{python}\n#| output: asis\nprint('::: {.content-hidden}\\nqua' + 'gga\\n:::')\n```",
+        "classes.qmd": "# M\n\n```{python}\n#| classes: content-hidden\nprint('quagga')\n```",
+        "tex.qmd": "# N\n\n\\begin{solution}\nquagga\n\\end{solution}\n\n\\begin{answer}\nquagga\n\nquagga\n\\end{answer}",
         "open.qmd": "# J\n\n```{python}\ngiraffe = 1\n```",
     }
     course = quarto_book(tmp_path, pages, "bookstitch_launch = ['zip']\n")
@@ -281,21 +293,8 @@ def test_any_text_gives_a_tree_of_tokens():
     pieces = (
         r"::: :::{.a} :::{.hidden} :::{#fig-a} ![a](b) ![ ]( ) [ ] ^[ ^ ~ { } {#eq-a} {.a} {=html} @a -@ ; $$ $ ` ``` ```{python}"
     )
-    pieces = [
-        *pieces.split(),
-        *["\n", "\n\n"] * 6,
-        "- ",
-        "> ",
-        "# ",
-        ": ",
-        "  ",
-        "|a|\n|-|\n",
-        "<div>",
-        "<!--",
-        r"\a{",
-        "+---+",
-        "a",
-    ]
+    pieces = [*pieces.split(), *["\n", "\n\n"] * 6, "- ", "> ", "# ", ": ", "  ", "|a|\n|-|\n", "<div>", "<!--", "+---+", "a"]
+    pieces += ["a) ", "(ii) ", "1. ", r"\a{", r"\begin{a}", r"\end{a}"]
     parser = markdown_parser(MdParserConfig(enable_extensions={"colon_fence", "dollarmath"}), as_in_jupyter=True)
     parser.use(pandoc_plugin).use(citations_plugin)
     chance = random.Random(158)

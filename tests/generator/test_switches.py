@@ -114,7 +114,7 @@ def test_a_build_stops_if_the_author_asks_for_what_would_publish_hidden_code(cou
     course.chapter("lab", markdown("# Lab"), code(HIDDEN), code("1", "editable" if route == "editable" else "plain"))
     outcome = course.command("build")
     assert outcome.status == 1
-    assert "Quarto hides a part of it" in outcome.text
+    assert "its page hides a part of it" in outcome.text
     assert files_with(course.root, SECRET) == []
 
 

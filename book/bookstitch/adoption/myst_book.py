@@ -16,7 +16,7 @@ from bookstitch.files import files
 from bookstitch.problems import BookError
 
 TOC = f"{MYST}: project.toc"
-UNSUPPORTED_KEYS = ("plugins", "abbreviations", "references", "parts", "abstract", "static_files")
+UNSUPPORTED_KEYS = ("plugins", "abbreviations", "references", "parts", "abstract", "static_files", "subtitle", "license")
 CHAPTER_NUMBERING = ("all", "title", "titles")  # the keys of `numbering` that number pages
 MARKDOWN_OPTIONS = """\
 # Markdown as in Jupyter Book 2:

@@ -20,6 +20,7 @@ ATTRIBUTES = re.compile(r"\s*\{((?:[-#.]|[\w-]+=)[^{}]*)\}$")  # after a heading
 UNSUPPORTED_KEYS = (
     *("filters", "shortcodes", "include-in-header", "include-before-body", "include-after-body", "metadata-files", "profile"),
     *("csl", "nocite", "crossref", "number-depth", "number-offset", "language", "resources", "pre-render", "post-render"),
+    *("subtitle", "page-footer", "license"),
 )
 
 

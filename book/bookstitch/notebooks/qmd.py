@@ -23,6 +23,7 @@ from bookstitch.notebooks.quarto_project import project_defaults, project_folder
 from bookstitch.problems import NOT_UTF_8
 from bookstitch.prose import divs
 from bookstitch.prose.jupyter_cells import field_text, front_matter
+from bookstitch.prose.pandoc_blocks import TEX_ENVIRONMENT
 
 LANGUAGES = ("r", "python", "julia")  # of several in one page, Quarto's engine is that of the first here
 CELL_HEADER = re.compile(r"\{(?P<language>\w+)(?P<options>[ ,].*)?\}")
@@ -30,6 +31,7 @@ HEADER_OPTION = re.compile(r"""([\w.-]+) *= *("[^"]*"|'[^']*'|[^\s,]+)""")  # kn
 INCLUDE = re.compile(r"""(?P<margin>[ \t]*)\{\{<\s*include\s+["']?(?P<name>.+?)["']?\s*>\}\}\s*""")
 SHORTCODE = re.compile(r"\{\{\{(?P<escaped><.*?>)\}\}\}|\{\{<\s*(?P<name>var|meta|video|pagebreak)\s+(?P<argument>[^\s>]*).*?>\}\}")
 SIGN_OF_HIDDEN_CODE = re.compile(r"(?:echo|include)\W+(?i:f\b|false)")
+HIDDEN_CELL = re.compile(rf"^(?:\W+\| *|```.*){SIGN_OF_HIDDEN_CODE.pattern}", re.MULTILINE)  # in another language
 MAY_HIDE = re.compile(r"(?:\{[^{}]*\.(?:hidden|content-)[^{}]*\}|:::+ *(?:content-)?hidden\b)(?P<macros>\s*\$+\s*\\)?")
 
 
@@ -202,6 +204,6 @@ def is_inline_code(token: Token) -> bool:
 
 
 def hides_prose(text: str) -> bool:
-    """Whether prose seems to have a div, a span or a cell that Quarto hides. The usual hidden formula with macros is none."""
+    """Whether a text seems to have, or to print, something that Quarto hides. The usual hidden formula with macros is nothing."""
     blocks = [divs.attributes_of(match[0]) for match in MAY_HIDE.finditer(text) if not match["macros"]]
-    return any(map(divs.is_hidden, blocks)) or bool(re.search(rf"(?m)^(?:\W+\| *|```.*){SIGN_OF_HIDDEN_CODE.pattern}", text))
+    return any(map(divs.is_hidden, blocks)) or bool(HIDDEN_CELL.search(text) or TEX_ENVIRONMENT.search(text))

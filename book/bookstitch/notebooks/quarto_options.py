@@ -21,6 +21,7 @@ from bookstitch.notebooks.cell_options import (
     take_switches,
 )
 from bookstitch.notebooks.quarto_project import is_for_quarto, project_defaults
+from bookstitch.prose.divs import attributes_of, is_hidden
 
 ANY_OPTION = re.compile(rf"^# ?\| ?([a-zA-Z][\w.-]*) *:{OPTION_VALUE}", re.MULTILINE)  # nbdev's `#| export` has no colon
 SUPPORTED = {
@@ -46,6 +47,8 @@ def note_options(cell: dict[str, Any], *, is_quartos: bool) -> None:
     for name, raw_value in ANY_OPTION.findall(option_block[0] if option_block else ""):
         if name in SUPPORTED:
             set_option(cell.setdefault("metadata", {}), name.replace(".", "-"), raw_value)
+        elif is_quartos and name == "classes" and is_hidden(attributes_of(raw_value)):
+            take_switches(cell, {"include": "false"})
         elif is_quartos:
             cell.setdefault("metadata", {}).setdefault(UNSUPPORTED, []).append(name)
     options = cell.get("metadata", {}).get(OPTIONS, {})

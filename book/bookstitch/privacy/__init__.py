@@ -13,6 +13,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from bookstitch import git
+from bookstitch.config.config_files import MYST, is_adopted_course
 from bookstitch.config.patterns import longest_match
 from bookstitch.config.settings import Settings
 from bookstitch.files import behind_links, is_inside
@@ -29,8 +30,9 @@ GRADING = "it is students' work, or serves to grade it"
 OUTSIDE = "it lies outside the book"
 IGNORED = "git ignores it"
 HIDDEN = "it is hidden"
-HIDDEN_CODE = "Quarto hides a part of it"  # Quarto publishes no source, so the author counts on that
+HIDDEN_CODE = "its page hides a part of it"  # Quarto publishes no source, so the author counts on that
 
+HIDDEN_IN_MYST = re.compile(r'(?m)^[\s"]*(?::hidden:|\+\+\+.*remove-cell)')
 EDITORS_COPY = re.compile(r".*(~|\.orig)|#.*#")  # of a file that may be private, or have a solution
 STUDENTS_WORK = {"submitted", "autograded", "submissions", "gradebook.db"}
 NBGRADER_FOLDERS = {"feedback", "solution", "source_with_tests", "exchange"}  # these lie beside `source`
@@ -65,11 +67,13 @@ def why_private(settings: Settings, paths: Iterable[Path], *, as_pages: bool = F
 
 
 def has_secret_code(settings: Settings, path: Path) -> bool:
-    """Whether Quarto would hide a part of a file, or may do so if the file is unreadable, and it is not listed as public."""
+    """Whether Quarto or Jupyter Book 2 hides a part of a page, or may if the file is unreadable, and it is not listed as public."""
     may_be_page = path.suffix in (".ipynb", *NOTEBOOK_SIGNS) and os.path.isfile(path) and os.access(path, os.R_OK)
     if not may_be_page or is_public_by_choice(settings, path):
         return False
     text = path.read_text("utf8", "replace")
+    if HIDDEN_IN_MYST.search(text) and (settings.root / MYST).is_file() and is_adopted_course(settings.root / "conf.py"):
+        return True
     is_quarto = is_for_quarto(path)  # its switches may stand in other files
     if not (is_quarto or qmd.SIGN_OF_HIDDEN_CODE.search(text)):
         return False
@@ -79,8 +83,7 @@ def has_secret_code(settings: Settings, path: Path) -> bool:
         notebook = load(path, upgrade=True)
     except (OSError, ValueError):
         return True
-    prose = [cell["source"] for cell in notebook["cells"] if is_quarto and cell["cell_type"] == "markdown"]
-    return hides_code(notebook) or any(map(qmd.hides_prose, prose))
+    return hides_code(notebook) or (is_quarto and any(qmd.hides_prose(cell["source"]) for cell in notebook["cells"]))
 
 
 def home_folders(settings: Settings) -> list[Path]:

@@ -3,5 +3,5 @@
 `jupyter_cells` rewrites the cells that MyST-NB does not understand, and `jupyter_markdown` forgives what Jupyter forgives.
 `formula_search` finds the formulas, and `formulas_first` keeps Markdown away from them. `outline` chooses a page's title.
 `divs` reads Quarto's blocks, and `nbsphinx_cells` obeys nbsphinx's marks. `expressions` finds each `{eval}`.
-A page of Quarto's also has `pandoc_blocks`, `pandoc_inlines` and `citations`; a book for Jupyter Book 2 has the last of these.
+A page of Quarto's also has `pandoc_blocks`, `pandoc_lists` and `pandoc_inlines`. It shares `citations` with Jupyter Book 2.
 """

@@ -14,25 +14,29 @@ from markdown_it.rules_core import StateCore
 from markdown_it.token import Token
 from mdit_py_plugins.deflist import deflist_plugin
 
-from bookstitch.prose.divs import IS_QUARTO, MACRO, attributes_of, label_in
+from bookstitch.prose.divs import IS_QUARTO, MACRO, attributes_of, is_hidden, label_in
 from bookstitch.prose.pandoc_inlines import ATTRIBUTES, ATTRIBUTES_OF_PICTURE, pandoc_inlines_plugin
+from bookstitch.prose.pandoc_lists import pandoc_lists_plugin
 
 CAPTIONED = "bookstitch-captioned"  # the class of a div whose last paragraph is a caption, even if it has no label
 UNNUMBERED = "unnumbered"  # the class of a heading
 CLOSING_ATTRIBUTES = re.compile(rf"(?:{ATTRIBUTES.pattern}|\{{-[^{{}}]*\}})\s*\Z")
 CAPTION_MARK = re.compile(r"(?:[Tt]able)?: ")
 RULE_OF_TABLE = re.compile(r"^ *(?:-{3,}(?: +-{3,})+ *$|\+[-=:]{3,}\+|\|[ :]*-+[ :]*\|)", re.MULTILINE)
+MATH_ENVIRONMENTS = "align|array|cases|CD|eqnarray|equation|flalign|gather|[pbBvV]?matrix|multline|smallmatrix|split|subarray"
+TEX_ENVIRONMENT = re.compile(rf"\\begin\{{(?!{MATH_ENVIRONMENTS})(?P<name>[\w*]+)\}}")  # Quarto keeps these for LaTeX
 BLOCK_TOKENS = 3  # of a heading or a paragraph: its opening, its text and its closing
 
 
 def pandoc_plugin(parser: MarkdownIt) -> None:
     """Read Pandoc's Markdown. The parser needs `divs_plugin`."""
     parser.options[IS_QUARTO] = True
-    parser.use(pandoc_inlines_plugin)
+    parser.use(pandoc_inlines_plugin).use(pandoc_lists_plugin)
     if "deflist" not in parser.block.ruler.get_all_rules():
         parser.use(deflist_plugin)
     parser.block.ruler.before("table", "end_of_table", ends_table, {"alt": ["blockquote"]})  # a table asks the rules of that name
     parser.block.ruler.before("hr", "drawn_table", note_drawn_table)
+    parser.block.ruler.before("hr", "tex_environment", read_tex_environment)
     parser.core.ruler.before("inline", "pandoc_blocks", rewrite_blocks)
 
 
@@ -56,6 +60,20 @@ def note_drawn_table(state: StateBlock, line: int, end_line: int, _silent: bool)
     return True
 
 
+def read_tex_environment(state: StateBlock, line: int, end_line: int, _silent: bool) -> bool:
+    """Read an environment of several paragraphs as `FormulasFirst` reads one of a single paragraph. The renderer drops both."""
+    start = state.bMarks[line] + state.tShift[line]
+    opening = TEX_ENVIRONMENT.match(state.src, start)
+    end = state.src.find(f"\\end{{{opening['name']}}}", start, state.bMarks[end_line]) if opening else -1
+    if end < 0:
+        return False
+    state.line = line + state.src.count("\n", start, end) + 1
+    token = state.push("math_block", "math", 0)
+    token.content = state.src[start:end]
+    token.map = [line, state.line]
+    return True
+
+
 def rewrite_blocks(state: StateCore) -> None:
     """Rewrite each block once its last token is at the end of the new list."""
     tokens: list[Token] = []
@@ -65,7 +83,7 @@ def rewrite_blocks(state: StateCore) -> None:
             label_heading(tokens)
         elif token.type == "paragraph_close":
             rewrite_paragraph(state, tokens)
-        elif token.type == "fence" and token.info.strip().startswith(("{.", "{#", "{{")):
+        elif token.type == "fence" and re.match(r"\s*(\w+ +)?\{[.#{]", token.info):
             tokens[-1:] = listing(token)
     state.tokens = tokens
 
@@ -111,7 +129,9 @@ def rewrite_paragraph(state: StateCore, tokens: list[Token]) -> None:
 def listing(fence: Token) -> list[Token]:
     """Return the tokens for a listing with attributes, or for ```{{python}}, which shows a cell without running it."""
     attributes = attributes_of(fence.info)
-    language = re.search(r"[{\s][.{](\w+)", fence.info)
+    language = re.search(r"(?:^ *|[{\s][.{])(\w+)", fence.info)
+    if is_hidden(attributes):
+        return [fence.copy(type="hidden_div")]
     fence.info = language[1] if language else ""
     caption = attributes.get("lst-cap") or attributes.get("filename", "")
     return captioned([fence], label_in(attributes), caption) if caption or label_in(attributes) else [fence]

@@ -18,7 +18,7 @@ from sphinx.util import logging
 
 from bookstitch import privacy
 from bookstitch.assignments.public_version import cells_from_first_gap, is_assignment
-from bookstitch.notebooks.quarto_project import is_for_quarto
+from bookstitch.notebooks.discovery import is_notebook
 from bookstitch.privacy import public
 from bookstitch.rendering.downloads import notebook_downloads
 from bookstitch.site_files import site_plan
@@ -60,7 +60,7 @@ def on_read(app: Sphinx, _doctree: nodes.document) -> None:
     """Choose the file that readers get as the page's source."""
     build = build_of(app.env)
     path = Path(app.env.doc2path(app.env.docname))
-    is_withheld = (path in build.key_by_path or is_for_quarto(path)) and privacy.has_secret_code(build.settings, path)
+    is_withheld = (path in build.key_by_path or not is_notebook(path)) and privacy.has_secret_code(build.settings, path)
     page_of(app.env).public_source = None if is_withheld else download_for(app.env, path)
 
 
@@ -145,5 +145,5 @@ def finish(app: Any) -> None:
     demos = [result.demo for result in build.results.values() if not result.demo.is_chapter]
     hiding_paths = [*map(app.env.doc2path, pages), *(demo.path for demo in demos if privacy.has_secret_code(settings, demo.path))]
     if names := sorted(settings.name(Path(path)) for path in hiding_paths):
-        notice = "offered in no download, because Quarto hides a part; to offer a notebook, list it in bookstitch_public"
+        notice = "offered in no download, because their pages hide a part; to offer a file, list it in bookstitch_public"
         log.info("bookstitch: %s: %s", ", ".join(names), notice)

@@ -22,7 +22,8 @@ from sphinx.util.nodes import make_refnode
 
 from bookstitch.markup import tag
 from bookstitch.rendering.textbook import blocks, references
-from bookstitch.rendering.textbook.numbering import number_as_equation
+from bookstitch.rendering.textbook.numbering import caption_of, number_as_equation
+from bookstitch.rendering.textbook.subfigures import Panel, arrange
 from bookstitch.rendering.textbook.targets import Target, target_of
 from bookstitch.sphinx_engine.myst_spellings import GLOSSARY, myst_plugin
 from bookstitch.stitching.build_state import build_of
@@ -81,16 +82,23 @@ class EmbedRole(SphinxRole):
 
 
 class EmbeddedFigure(SphinxDirective):
-    """A figure of a cell's outputs."""
+    """A figure of a cell's outputs, or without an argument, of the pictures above its caption."""
 
-    required_arguments = 1
+    optional_arguments = 1
     has_content = True
     option_spec: ClassVar[dict[str, Any]] = {"name": directives.unchanged}
 
     def run(self) -> list[nodes.Node]:
-        figure = nodes.figure("", embed_place(self, self.arguments[0], ["cell_input"]))
-        if caption := "\n".join(self.content).strip():
-            figure += nodes.caption(caption, "", *self.state.inline_text(caption, self.lineno)[0])
+        figure = nodes.figure()
+        self.state.nested_parse(self.content, self.content_offset, figure)
+        has_caption = figure.children and isinstance(figure[-1], nodes.paragraph) and not figure[-1].next_node(nodes.image)
+        caption = figure.pop().children if has_caption else []
+        if self.arguments:
+            figure.insert(0, embed_place(self, self.arguments[0], ["cell_input"]))
+        elif pictures := list(figure.findall(nodes.image)):
+            panels = [Panel([picture], [nodes.Text(picture.get("alt", ""))], "") for picture in pictures]
+            figure[:] = [arrange(self.state.document, panels, {"layout-ncol": 2})]
+        figure += caption_of(caption)
         self.add_name(figure)
         return [figure]
 

@@ -34,6 +34,7 @@ DIRECTIVE_NAMES = {"aside": "margin", "code": "code-block", "proof": "prf:proof"
 TAG_BY_ROLE = {"u": "u", "underline": "u", "del": "del", "delete": "del", "strike": "del"}
 TAG_BY_ROLE |= dict.fromkeys(("sc", "smallcaps"), 'span style="font-variant: small-caps"')
 DOI = re.compile(r"@?(?:https?://(?:dx\.)?doi\.org/|doi:)?(?P<doi>10\.\d{4,}/\S+)")
+PAGE = re.compile(r"(?P<name>[^:#]+)\.(?:md|ipynb)")
 GLOSSARY = "myst-glossary"  # the class of a box whose definitions `myst_nodes` makes terms
 UNSUPPORTED_FIELDS = ("abstract", "parts", "bibliography")  # of a page's front matter
 
@@ -215,8 +216,12 @@ def choose_equivalent(directive: Directive) -> None:
     elif directive.name == "glossary" and re.search(r"^ *: ", directive.body, re.MULTILINE):  # a definition list
         directive.name = "container"
         directive.argument = GLOSSARY
-    elif directive.name == "figure" and directive.argument.startswith("#"):
+    elif directive.name == "figure" and directive.argument[:1] in ("#", ""):
         directive.name = "embedded-figure"
+    elif directive.name == "grid":
+        directive.body = re.sub(r"(?m)^([:`]{3,} *)\{card\}", r"\1{grid-item-card}", directive.body)
+    elif directive.name.endswith("card") and (page := PAGE.fullmatch(options.get("link", ""))):
+        options |= {"link": page["name"], "link-type": "doc"}
     if directive.name == "div":
         directive.argument += "".join(f" {name}" for name in classes)
     elif classes:
