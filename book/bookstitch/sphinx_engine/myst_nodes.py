@@ -92,7 +92,7 @@ class EmbeddedFigure(SphinxDirective):
         figure = nodes.figure()
         self.state.nested_parse(self.content, self.content_offset, figure)
         has_caption = figure.children and isinstance(figure[-1], nodes.paragraph) and not figure[-1].next_node(nodes.image)
-        caption = figure.pop().children if has_caption else []
+        caption = list(figure.pop().children) if has_caption else []
         if self.arguments:
             figure.insert(0, embed_place(self, self.arguments[0], ["cell_input"]))
         elif pictures := list(figure.findall(nodes.image)):
