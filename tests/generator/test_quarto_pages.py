@@ -146,9 +146,9 @@ PROSE = {  # a page's text, a selector, and the texts of what that selects
     ),
     "include": ("{{< include /parts/_value.qmd >}}\n\n*{{< var term.name >}}*", "em, .stream", ["Included", "7", "Spring"]),
     "macros": (
-        "::: {.hidden}\n$$\n\\def\\R{R}\n$$\n:::\n\n\\newcommand{\\N}{N}",
+        "::: {.hidden}\n$$\\def\\R{R}$$\n:::\n\n\\newcommand{\\N}{N}",
         "div.math",
-        ["\\[\n\\def\\R{R}\n\\]", "\\[\\newcommand{\\N}{N}\\]"],
+        ["\\[\\def\\R{R}\\]", "\\[\\newcommand{\\N}{N}\\]"],
     ),
 }
 
