@@ -12,6 +12,7 @@ from typing import Any
 
 DESCRIPTION = "bookstitch_description"  # in the metadata of a plot's output
 DESCRIPTION_CHARS_MAX = 300
+IS_SHARP = "bookstitch_sharp"  # in the metadata of a PNG: its width is there only because it has twice the pixels
 
 
 def describe(figure: Any) -> str:
@@ -48,7 +49,8 @@ def sharpen_plots(shell: Any) -> None:
 
     def draw_sharp(figure: Any, fmt: str, **options: Any) -> Any:
         drawing = pylabtools.retina_figure(figure, **options)
-        return drawing and (drawing[0], {"width": drawing[1]["width"]})  # a height would not follow the author's own width
+        # A height would not follow the author's own width.
+        return drawing and (drawing[0], {"width": drawing[1]["width"], IS_SHARP: True})
 
     def find_sharp_printer(value: Any) -> Any:
         printer = find_printer(value)
