@@ -22,6 +22,7 @@ OPENING_WITH_NAME = re.compile(rf"{OPENING.pattern[:-1]}|[\w-]+[\s:]*$)")
 CLOSING = re.compile(":::+")
 ATTRIBUTE = re.compile(r"""(?P<name>[.#]?[\w-]+)(?:=(?:"(?P<double>[^"]*)"|'(?P<single>[^']*)'|(?P<bare>[^\s}]*)))?""")
 CONDITION = re.compile("when-|unless-|content-(hidden|visible)$")
+MAY_HIDE = re.compile("hidden|content-visible|remove.cell")
 MACRO = re.compile(r"\\(?:(?:re)?newcommand|providecommand|def|DeclareMathOperator)\b")
 IS_QUARTO = "bookstitch_is_quarto"  # in a parser's options: it reads a page of Quarto's
 OPEN_DIVS = "bookstitch_open_divs"  # in the environment that a notebook's cells share: whether each open div is hidden
@@ -160,7 +161,8 @@ def tokens_of(cells: list[Any], parser: MarkdownIt) -> list[Token]:
 
 def remove_hidden_cells(cells: list[Any]) -> None:
     """Tag the code cells in a hidden div, so that neither their outputs nor their widgets reach the page."""
-    if not any(":::" in cell["source"] for cell in cells):
+    cells_with_divs = [cell for cell in cells if ":::" in cell["source"]]
+    if not any(MAY_HIDE.search(f"{cell['source']} {cell.get('metadata')}") for cell in cells_with_divs):  # parsing is slow
         return
     shown_cells = {id(token.meta.get("cell")) for token in tokens_of(cells, plain_parser())}
     for cell in cells:

@@ -72,6 +72,7 @@ def on_read(app: Any, doctree: nodes.document) -> None:
         page.file_stamps[path] = build.stamps_before_reading.get(path) or file_stamp(path)
     for node in doctree.findall(nodes.Element):
         page.first_ids |= {other_id: node["ids"][0] for other_id in node["ids"][1:]}
+        page.has_design |= "design_component" in node or "sd-" in str(node["classes"])
         if isinstance(node, addnodes.toctree):
             page.lists_headings |= not (node.get("hidden") or node.get("titlesonly") or node.get("maxdepth") == 1)
         elif isinstance(node, addnodes.pending_xref) and (node.get("refdomain") != "doc" or node.get("reftargetid")):

@@ -1,9 +1,10 @@
-"""Keeps sphinx-proof and sphinx-exercise from changing the pages that do not use them, since `init` and `new` turn both on."""
+"""Keeps sphinx-design, sphinx-proof and sphinx-exercise from changing or slowing a book that has them on and does not use them."""
 
 from __future__ import annotations
 
 import re
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from docutils.nodes import make_id
 from sphinx.application import Sphinx
@@ -16,6 +17,7 @@ STYLE_SHEETS = {  # for each extension, its style sheet and the start of a block
     "sphinx_proof": ("_static/proof.css", re.compile(r'<div class="proof\b')),
     "sphinx_exercise": ("_static/exercise.css", re.compile(r'<div class="(exercise|solution)\b[^"]*\badmonition')),
 }
+ALL_TRANSFORMS: WeakKeyDictionary[Sphinx, list[Any]] = WeakKeyDictionary()
 
 
 class Theorem(ElementDirective):  # type: ignore[misc]
@@ -38,6 +40,16 @@ class TheoremDomain(ProofDomain):  # type: ignore[misc]
 def on_config(app: Sphinx, _config: Config) -> None:
     if app.registry.domains.get(ProofDomain.name) is ProofDomain:
         app.add_domain(TheoremDomain, override=True)
+
+
+def drop_idle_transforms(app: Sphinx, env: Any) -> None:
+    """Spare a book the transforms of blocks that it lacks. Each of them would search every page."""
+    is_used = {
+        "sphinx_design": any(page.has_design for page in env.bookstitch.values()),
+        "sphinx_exercise": bool(getattr(env, "sphinx_exercise_registry", None)),
+    }
+    transforms = ALL_TRANSFORMS.setdefault(app, list(app.registry.post_transforms))  # a later build may need them
+    app.registry.post_transforms[:] = [kind for kind in transforms if is_used.get(kind.__module__.partition(".")[0], True)]
 
 
 def on_page(app: Sphinx, _docname: str, _template: str, context: dict[str, Any], _doctree: Any) -> None:
