@@ -37,6 +37,12 @@ class TheoremDomain(ProofDomain):  # type: ignore[misc]
         """The domain has no data: the extension keeps its labels elsewhere, and merges them."""
 
 
+def setup(app: Sphinx) -> None:
+    app.connect("config-inited", on_config)
+    app.connect("env-updated", drop_idle_transforms)
+    app.connect("html-page-context", on_page)
+
+
 def on_config(app: Sphinx, _config: Config) -> None:
     if app.registry.domains.get(ProofDomain.name) is ProofDomain:
         app.add_domain(TheoremDomain, override=True)
