@@ -9,6 +9,7 @@ import pytest
 
 import durable
 from durable.cluster import LocalCluster
+from durable.cluster.local.trace_events import Began
 from durable.errors import ClusterError
 from durable.net.transports.links import KEEPALIVE_S, SILENT_TICKS
 from durable.notebook import Film, Gate, current_node, refused_appends
@@ -166,6 +167,22 @@ def test_an_awaited_film_goes_on_and_a_later_watcher_adds_no_attempt_to_it():
         assert {record["outcome"] for record in film.failover().records} == {"returned"}
         assert "again" not in str(film.failover())
         assert "1 of 1 have finished, and no step ran more than once" in str(film.failover())
+
+    asyncio.run(main())
+
+
+def test_a_report_that_was_under_way_when_the_film_began_follows_its_nodes_description():
+    async def main():
+        gate = Gate()
+        ship = shipping(gate)
+        async with LocalCluster(1, app=[ship]) as cluster:
+            await cluster.submit(ship, workflow_id="vase")
+            await gate.came()
+            earlier_s = asyncio.get_running_loop().time()
+            async with Film(cluster) as film:
+                film._record(Began(earlier_s, "node-1", "lamp", (0, 0, "pack"), 1))
+            gate.open()
+        assert {record["workflow_id"] for record in film.failover().records} == {"vase", "lamp"}
 
     asyncio.run(main())
 
