@@ -204,6 +204,6 @@ def is_inline_code(token: Token) -> bool:
 
 
 def hides_prose(text: str) -> bool:
-    """Whether a text seems to have, or to print, something that Quarto hides. The usual hidden formula with macros is nothing."""
+    """Whether a text seems to have, or to print, something that Quarto hides. A hidden formula with macros does not count."""
     blocks = [divs.attributes_of(match[0]) for match in MAY_HIDE.finditer(text) if not match["macros"]]
     return any(map(divs.is_hidden, blocks)) or bool(HIDDEN_CELL.search(text) or TEX_ENVIRONMENT.search(text))

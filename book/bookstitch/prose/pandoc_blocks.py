@@ -41,7 +41,7 @@ def pandoc_plugin(parser: MarkdownIt) -> None:
 
 
 def ends_table(state: StateBlock, line: int, _end_line: int, silent: bool) -> bool:
-    """A caption is no row, even without a blank line before it."""
+    """End a table at its caption, even without a blank line between them."""
     return silent and state.parentType == "table" and bool(CAPTION_MARK.match(state.src, state.bMarks[line] + state.tShift[line]))
 
 

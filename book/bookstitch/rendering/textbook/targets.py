@@ -23,7 +23,7 @@ class Target(NamedTuple):
 
     @property
     def name(self) -> str:
-        """What a link to it says."""
+        """The text of a link to the target, such as `Fig. 2.1`."""
         if not self.number:
             return self.title or self.node_id
         return self.form.replace("%s", self.number).replace("{number}", self.number)
