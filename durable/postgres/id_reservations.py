@@ -22,6 +22,7 @@ from typing import Any
 
 from durable.postgres.columns import LOAD
 from durable.postgres.log import PostgresLog
+from durable.postgres.pipeline import PLAN_ONCE
 from durable.postgres.reconnecting import LIGHTLY, ReconnectingConnection
 from durable.postgres.worker_session import HAS_LEASE
 
@@ -40,10 +41,23 @@ LOCK_ID = f"""
 """A transaction takes no more than its share of the server's table of locks, which a bulk import would otherwise fill."""
 IS_ID_FREE = f"pg_try_advisory_xact_lock_shared({_LOCK_KEY})"
 """Whether no open transaction has submitted ``wanted.id``. If so, none can until this one has ended."""
-_RESERVE = f"""
+# A select around an array hides its length from the planner, which would otherwise prefer a new plan for each call.
+_RESERVE = f"""{PLAN_ONCE}
     insert into durable.requests as r (token, partition, workflow_id, body, asker, answer)
-    select token, 0, id, '', %s, '' from unnest(%s::bytea[], %s::text[]) as wanted (token, id) where {IS_ID_FREE} {TAKE_OVER}
+    select token, 0, id, '', %s, '' from unnest((select %s::bytea[]), (select %s::text[])) as wanted (token, id)
+    where {IS_ID_FREE} {TAKE_OVER}
     returning workflow_id, {LIGHTLY}"""
+_LOAD_IF_USED = f"""{PLAN_ONCE}
+    select source, columns from (select (select %s::text[]) as ids offset 0) as asked, durable.load(ids, true)
+    where (select true from durable.executions where workflow_id = any(ids) order by workflow_id limit 1)
+       or (select true from durable.journal where workflow_id = any(ids) limit 1)
+       or (select true from durable.rows where workflow_id = any(ids) limit 1)
+       or (select true from durable.requests where workflow_id = any(ids) and workflow is not null limit 1)"""
+"""`LOAD` for ids that are probably new. The server plans ``durable.load`` at every call, which costs far more than its reads, so
+this first asks each table that the function reads."""
+_WITHOUT_SORTS = f"{PLAN_ONCE} select set_config('enable_sort', 'off', true)"
+"""Leaves only the primary key to serve the ``order by`` of `_LOAD_IF_USED`. A plan that is made while ``executions`` is nearly
+empty would otherwise walk another index from end to end."""
 _RELEASE = f"""
     with released as (delete from durable.requests where token = any(%s::bytea[]) and asker = %s) select {LIGHTLY}"""
 
@@ -84,7 +98,7 @@ class Reservations:
         if session is None or not wanted:
             return await self._connection.run(LOAD, [ids, True])
         reserve = _RESERVE, [session, list(map(token_of, wanted)), wanted]
-        reservations, rows = await self._connection.write_and_read(reserve, (LOAD, [ids, True]))
+        reservations, rows = await self._connection.write_and_read(reserve, (_WITHOUT_SORTS, ()), (_LOAD_IF_USED, [ids]))
         self._held.update({workflow_id: session for workflow_id, _ in reservations})
         return rows
 
