@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
@@ -74,6 +75,8 @@ async def test_a_workers_submits_make_no_new_plans(db: Schema, monkeypatch: pyte
 async def test_a_submit_reads_few_pages_of_a_table_that_was_analyzed_before_it_grew(db: Schema, rows_at_first: int) -> None:
     def wait_for_statistics(application: str) -> None:  # a connection reports its reads when it closes, if not before
         wait_for(lambda: not db.sql("select 1 from pg_stat_activity where application_name = %s", application), "its statistics")
+        if db.server.connection.info.server_version < 150_000:  # there another process collects the reports, and lags
+            time.sleep(1.5)
 
     pages_read = "select sum(idx_blks_hit + idx_blks_read) from pg_statio_user_tables where relid = 'durable.executions'::regclass"
     db.sql("alter table durable.executions set (autovacuum_enabled = off)")
