@@ -27,7 +27,7 @@ TIMEOUT_S = 540  # only against a hang, so just below the limit of a whole test
 PRELOADED = """
     jupyter_book.cli.main jupyter_book.config jupyter_book.sphinx sphinx_external_toc.events sphinx_book_theme
     sphinx_design.extension sphinxcontrib.bibtex myst_nb.sphinx_ext bookstitch.sphinx_engine.extension
-    bookstitch.sphinx_engine.commands papermill jupytext IPython.lib.lexers
+    bookstitch.sphinx_engine.commands bookstitch.kernels.output_limit jupytext IPython.lib.lexers
 """
 
 

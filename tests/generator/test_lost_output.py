@@ -121,13 +121,13 @@ def test_kernel_without_those_private_names_never_gives_a_flush_up(course: Lesso
 
 
 def test_run_ends_although_a_thread_floods_the_build_after_the_last_cell(course: Lessons, monkeypatch: pytest.MonkeyPatch) -> None:
-    execute_cells = LimitedClient.papermill_execute_cells
+    execute_cells = LimitedClient.execute_cells
 
     def execute_cells_and_fall_behind(client):
         execute_cells(client)
         wait_until_kernel_rests(course, 2)
 
-    monkeypatch.setattr(LimitedClient, "papermill_execute_cells", execute_cells_and_fall_behind)
+    monkeypatch.setattr(LimitedClient, "execute_cells", execute_cells_and_fall_behind)
     course.chapter("walk", code(FLUSH_BEFORE_LAST_REPLY), code(FLOOD))
     course.execute()
     assert course.printed("walk") == "started"

@@ -21,6 +21,7 @@ QUESTION_SIGN = "BOOKSTITCH_QUESTION_SIGN"  # the variable that names the file w
 SHARP_PLOTS = "BOOKSTITCH_SHARP_PLOTS"  # the variable that is set if the plots will be printed
 POSIX_SHELLS = ("sh", "bash", "dash", "ksh", "zsh")
 FLUSH_COMPLAINT = "IOStream.flush timed out"  # ipykernel prints it, and has no other hook for that event
+INLINE_BACKEND = "module://matplotlib_inline.backend_inline"
 GENERATOR = Path(__file__).parents[1]
 
 
@@ -44,6 +45,14 @@ def import_kernel() -> None:
         del modules[name]  # a cell may import them
     gc.freeze()
     gc.enable()
+
+
+def fork_kernels(arguments: list[str]) -> None:
+    """Be a warm parent. Returns only in a fork."""
+    os.environ["JPY_PARENT_PID"] = str(os.getpid())  # a kernel ends with this process; ipykernel reads that at its import
+    os.environ["MPLBACKEND"] = os.environ.get("MPLBACKEND") or INLINE_BACKEND  # a kernel would set it too late for Matplotlib
+    import_kernel()
+    runpy.run_path(str(GENERATOR / "kernels" / "fork_server.py"))["serve"](*arguments)
 
 
 def close_input_of_commands() -> None:
@@ -106,6 +115,8 @@ def if_it_fits() -> suppress:
 def main() -> None:
     if not getattr(sys.flags, "safe_path", sys.flags.isolated):
         del sys.path[0]  # this folder, whose modules would hide the author's
+    if sys.argv[1:2] == ["--parent"]:
+        fork_kernels(sys.argv[2:])
     tracer = runpy.run_path(str(GENERATOR / "caching" / "file_tracer.py"))
     trace_log = os.environ[tracer["VARIABLE"]]
     tracer["note_packages"](trace_log)  # first of all, because the missing package may be ipykernel

@@ -11,9 +11,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
+from nbclient.exceptions import CellExecutionError
 from nbclient.util import run_sync
 
-from bookstitch.notebooks.results import UNSEEN_TAGS
+from bookstitch.notebooks.results import HAS_FAILED, UNSEEN_TAGS
 from bookstitch.widgets.client import WidgetClient
 
 OUTPUT_MESSAGES = ("stream", "display_data", "update_display_data", "error")
@@ -40,9 +41,15 @@ class LateOutputClient(WidgetClient):
         self.run_by_request: dict[str, CellRun] = {}
         self.has_begun_solution = False
 
-    def papermill_execute_cells(self) -> None:
+    def execute_cells(self) -> None:
+        """Run the cells, up to the first that fails."""
         self.kc.iopub_channel.listener = self.take_late_message
-        super().papermill_execute_cells()
+        for cell_index, cell in enumerate(self.nb.cells):
+            try:
+                self.execute_cell(cell, cell_index)
+            except CellExecutionError:
+                cell.metadata[HAS_FAILED] = True
+                break
         self.kc.iopub_channel.listener = None  # a task may answer the moves that record a widget
         for run in self.run_by_request.values():
             if run.has_lost_output:

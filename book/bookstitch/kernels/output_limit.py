@@ -1,12 +1,12 @@
-"""Runs a notebook with papermill, and stops a cell that prints without end. It would fill the memory long before the timeout."""
+"""Runs a notebook, and stops a cell that prints without end. It would fill the memory long before the timeout."""
 
 from __future__ import annotations
 
+import asyncio
+import logging
+import sys
 from collections import Counter
 from typing import Any
-
-from papermill.engines import Engine
-from papermill.log import logger
 
 from bookstitch.kernels.kernel import kill_process_group
 from bookstitch.kernels.late_output import LateOutputClient
@@ -16,6 +16,7 @@ RICH_OUTPUT_FACTOR = 10  # pictures, videos and HTML may be this many times larg
 LINE_CHARS_MIN = 40  # a shorter line counts as this much, or a loop that prints numbers would take a minute to be stopped
 OUTPUT_CHARS_MIN = 200  # a shorter output counts as this much, for the memory of its structure
 DISPLAY_CHARS_MIN = 4000  # the same for a `display` in the cell, or a loop of them would take minutes to be stopped
+QUIET_LOG = logging.Logger(__name__, logging.CRITICAL)  # nbclient would repeat our messages
 
 
 class TooMuchOutput(Exception):
@@ -25,12 +26,25 @@ class TooMuchOutput(Exception):
 class LimitedClient(LateOutputClient):
     """Counts the output of each cell. A cell that has ended cannot be stopped, so it only gets no more output."""
 
-    limit_mb: float = DEFAULT_LIMIT_MB
     is_over_limit = False
 
-    def __init__(self, *arguments: Any, **options: Any) -> None:
-        super().__init__(*arguments, **options)
+    def __init__(self, *arguments: Any, limit_mb: float | None, **options: Any) -> None:
+        super().__init__(*arguments, log=QUIET_LOG, **options)
+        self.limit_mb = limit_mb or DEFAULT_LIMIT_MB
         self.chars_by_cell: Counter[int] = Counter()
+
+    def run(self) -> None:
+        """Fill the notebook with its outputs. Unlike in `execute`, a cell that fails leaves the notebook complete."""
+        if sys.platform == "win32":  # ZeroMQ cannot use the default loop there
+            asyncio.set_event_loop_policy(asyncio.WindowsSelectorEventLoopPolicy())
+        try:
+            with self.setup_kernel():
+                self.execute_cells()
+                self.nb.metadata["language_info"] = self.wait_for_reply(self.kc.kernel_info())["content"]["language_info"]
+                self.set_widgets_metadata()
+        finally:
+            if self.is_over_limit:  # in place of the error about the dead kernel
+                raise TooMuchOutput(f"printed more than {describe_limit(self.limit_mb)}, and was stopped (output_limit)")
 
     def output(self, outs: list[Any], msg: dict[str, Any], display_id: str | None, cell_index: int) -> Any:
         if not outs or self.clear_before_next_output:  # a new cell, or the next frame of an animation
@@ -53,20 +67,6 @@ class LimitedClient(LateOutputClient):
         if self.km.process_group:  # nbclient notices an exception here only once the cell has ended
             kill_process_group(self.km.process_group)
         raise TooMuchOutput
-
-
-class LimitedEngine(Engine):  # type: ignore[misc]
-    """Takes nbclient's options, ``limit_mb`` and ``recording``."""
-
-    @classmethod
-    def execute_managed_notebook(cls, nb_man: Any, kernel_name: str, *, limit_mb: float | None, **options: Any) -> None:
-        client = LimitedClient(nb_man, kernel_name=kernel_name, log=logger, **options)
-        client.limit_mb = limit_mb or DEFAULT_LIMIT_MB
-        try:
-            client.execute()
-        finally:
-            if client.is_over_limit:  # in place of the error about the dead kernel
-                raise TooMuchOutput(f"printed more than {describe_limit(client.limit_mb)}, and was stopped (output_limit)")
 
 
 def describe_limit(limit_mb: float) -> str:

@@ -23,9 +23,9 @@ from queue import Empty
 from typing import Any, NamedTuple
 
 import nbformat
+from nbclient import NotebookClient
 from nbclient.exceptions import CellExecutionComplete
 from nbclient.util import run_sync
-from papermill.clientwrap import PapermillNotebookClient
 
 from bookstitch.notebooks.values import PLACE
 from bookstitch.widgets import plan, trees
@@ -56,7 +56,11 @@ class Widget(NamedTuple):
     tree: Tree  # a box with a child for each view
 
 
-class WidgetClient(PapermillNotebookClient):  # type: ignore[misc]
+class WidgetClient(NotebookClient):
+    km: Any  # a `BookKernel`
+    kc: Any  # its client
+    timeout: int
+
     def __init__(self, *arguments: Any, recording: Recording, **options: Any) -> None:
         super().__init__(*arguments, **options)
         self.recording = recording
@@ -80,7 +84,7 @@ class WidgetClient(PapermillNotebookClient):  # type: ignore[misc]
                 self.ask("remember", cell_index)
 
     def set_widgets_metadata(self) -> None:
-        """papermill calls this last, while the kernel still runs."""
+        """Call this last, while the kernel still runs."""
         self.refresh_figures()
         super().set_widgets_metadata()
         self.nb.metadata = copy.deepcopy(self.nb.metadata)  # the notebook keeps the state from before the recording
@@ -199,7 +203,8 @@ class WidgetClient(PapermillNotebookClient):  # type: ignore[misc]
             if not run_sync(self.follow)(request_id, limit_s):
                 run_sync(self.km.provisioner.kill)()
             raise CannotRecord(f"one move took more than {limit_s} s")
-        reply = self.wait_for_reply(request_id)["content"]
+        message: Any = self.wait_for_reply(request_id)
+        reply = message["content"]
         answer = reply.get("user_expressions", {}).get("answer", reply)
         if "data" not in answer:
             raise CannotRecord(
