@@ -9,9 +9,10 @@ import sys
 import threading
 import time
 import urllib.request
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from types import SimpleNamespace
 
+import psutil
 import pytest
 from bookmaker import code, markdown, marker, printed, ran
 from bookstitch.sphinx_engine import preview
@@ -74,6 +75,28 @@ def test_prose_is_shown_while_a_demo_runs_and_new_code_ends_the_run(course):
         course.notebook("01-fit", code("6 * 7007"))
         wait_for("fit.html", "42042")
         wait_for(preview.STATUS, json.dumps({"problems": "", "activity": ""})[1:])
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has warm parents")
+def test_runs_share_a_parent_which_ends_with_the_preview(course):
+    parent_ids = []
+    with serving(course) as wait_for:
+        for number in (1, 2):
+            course.chapter("fit", markdown("# Fit"), code(f"import os\nprint('run', {number}, os.getppid(), sep='-')"))
+            wait_for("fit.html", f"run-{number}-")
+            wait_for(preview.STATUS, '"activity": ""')
+            parent_ids.append(int(course.outputs("fit")[0].rpartition("-")[2]))
+        parent = psutil.Process(parent_ids[0])
+    assert parent_ids[1] == parent.pid
+    wait_until(lambda: not is_running(parent))
+
+
+def is_running(process):
+    """An orphan may stay as a zombie, if nobody reaps it."""
+    with suppress(psutil.NoSuchProcess):
+        return process.status() != psutil.STATUS_ZOMBIE
+    return False
 
 
 @pytest.mark.slow

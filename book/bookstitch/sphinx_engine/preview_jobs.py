@@ -1,4 +1,4 @@
-"""The processes of a preview: one writes the pages, and another runs the notebooks.
+"""The processes of a preview. Each writes the pages, or else finds that notebooks are due, and runs those.
 
 Each job is a new process, so it sees a changed configuration or library, and a crash does not end the preview. It is forked from a
 server that has imported Sphinx already, which is most of the time that a small build takes.
@@ -6,11 +6,13 @@ server that has imported Sphinx already, which is most of the time that a small 
 
 from __future__ import annotations
 
+import gc
 import io
 import multiprocessing
 import signal
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -20,15 +22,20 @@ from sphinx.application import builtin_extensions
 from bookstitch.caching import store
 from bookstitch.caching.fingerprints import digest
 from bookstitch.execution.scheduler import execute
+from bookstitch.kernels import parents
 from bookstitch.notebooks.results import Result
 from bookstitch.privacy.leaks import COLOUR
 from bookstitch.problems import BookError
 from bookstitch.sphinx_engine import drafts
-from bookstitch.sphinx_engine.commands import open_book, open_dry, status_stream
-from bookstitch.stitching.build_state import BUILDS, DRAFT, PREVIEW, build_of
+from bookstitch.sphinx_engine.commands import open_book, status_stream
+from bookstitch.stitching.build_state import BUILDS, DRAFT, PREVIEW, Build
 
-PRELOADED = [__name__, "bookstitch.sphinx_engine.extension", "papermill", "jupytext", "myst_nb.sphinx_ext", *builtin_extensions]
-PRELOADED += ["jupyter_book.config", "sphinx_book_theme", "sphinx_design.extension", "sphinxcontrib.bibtex", "IPython.lib.lexers"]
+PRELOADED = [
+    *(__name__, "bookstitch.sphinx_engine.extension", "bookstitch.kernels.output_limit", "bookstitch.toc", *builtin_extensions),
+    *("jupytext", "pathspec", "IPython.lib.lexers", "myst_parser.sphinx_ext.myst_refs"),
+    *("myst_nb.sphinx_ext", "myst_nb.ext.glue.directives", "myst_nb.ext.execution_tables", "jupyter_book.config"),
+    *("sphinx_book_theme", "sphinx_copybutton", "sphinx_design.extension", "sphinx_external_toc.events", "sphinxcontrib.bibtex"),
+]
 
 
 @dataclass
@@ -43,24 +50,24 @@ class Outcome:
 
 
 class Job:
-    """A function in a new process. It is given a function that reports its progress, and returns an `Outcome`."""
+    """One build in a new process. ``tags`` may have one of those in `drafts`."""
 
-    def __init__(self, function: Callable[..., Outcome], *arguments: object) -> None:
+    def __init__(self, root: Path, tags: list[str], verbose: bool) -> None:
         context: Any = multiprocessing.get_context("spawn" if sys.platform == "win32" else "forkserver")
         if sys.platform != "win32":
             context.set_forkserver_preload(PRELOADED)
         self.progress = ""  # its last report
         self.outcome: Outcome | None = None
-        self.receiver, sender = context.Pipe(duplex=False)
-        self.process = context.Process(target=run_job, args=(sender, function, *arguments))
-        with sender:
+        self.pipe, other_end = context.Pipe()
+        self.process = context.Process(target=run_job, args=(other_end, parents.home, root, tags, verbose))
+        with other_end:
             self.process.start()
 
     def wait(self, timeout_s: float | None = None) -> Outcome | None:
         """Wait for its next message, and return its outcome once it has ended."""
         try:
-            message = self.receiver.recv() if self.receiver.poll(timeout_s) else self.progress
-        except (EOFError, BrokenPipeError):
+            message = self.pipe.recv() if self.pipe.poll(timeout_s) else self.progress
+        except (EOFError, ConnectionError):
             message = Outcome(False, "The build crashed; the terminal shows why.")
         if isinstance(message, Outcome):
             self.outcome = message
@@ -68,25 +75,40 @@ class Job:
             self.progress = message
         return self.outcome
 
+    def run_notebooks(self) -> None:
+        """Let a job go on that has found notebooks due. It then has a second outcome."""
+        self.outcome = None
+        with suppress(ConnectionError):  # `wait` reports the crash
+            self.pipe.send(True)
+
     def close(self) -> None:
         """End the process, and wait until it has ended its kernels and put the author's files back."""
         if self.outcome is None:
             self.process.terminate()
+            self.process.join()  # before the pipe closes, since it may still report its progress
+        self.pipe.close()  # this ends a job that waits for `run_notebooks`
         self.process.join()
-        self.receiver.close()
 
 
-def run_job(pipe: Any, function: Callable[..., Outcome], *arguments: object) -> None:
+def run_job(pipe: Any, parents_home: Path | None, root: Path, tags: list[str], verbose: bool) -> None:
     def stop(*_: object) -> None:
         signal.signal(signal.SIGTERM, lambda *_: None)  # a second one would interrupt the clean-up
         sys.exit(1)  # an exception, so that the kernels are ended
 
     signal.signal(signal.SIGINT, lambda *_: None)  # the parent passes Ctrl-C on, so that it arrives once
     signal.signal(signal.SIGTERM, stop)
-    pipe.send(function(pipe.send, *arguments))
+    gc.freeze()  # the collector would copy every page of the server's memory that it searches
+    parents.home = parents_home
+    pipe.send(write_pages(root, tags, verbose))
+    try:
+        pipe.recv()
+    except (EOFError, ConnectionError):
+        return
+    [build] = BUILDS.values()
+    pipe.send(run_notebooks(pipe.send, root, build))
 
 
-def run_notebooks(report: Callable[[str], None], root: Path) -> Outcome:
+def run_notebooks(report: Callable[[str], None], root: Path, build: Build) -> Outcome:
     """Run what is out of date, and report the names of the notebooks that are running."""
     running_names: list[str] = []
 
@@ -99,16 +121,13 @@ def run_notebooks(report: Callable[[str], None], root: Path) -> Outcome:
         report(", ".join(running_names))
 
     try:
-        with open_dry(root) as app:
-            build = build_of(app.env)
         execute(build.settings, build.results.values(), on_start=on_start, on_end=on_end)
     except BookError as error:
         return Outcome(False, str(error), paths_used_outside(root))
     return Outcome(True)
 
 
-def write_pages(_report: object, root: Path, tags: list[str], verbose: bool) -> Outcome:
-    """Run one build. ``tags`` may have one of those in `drafts`."""
+def write_pages(root: Path, tags: list[str], verbose: bool) -> Outcome:
     warnings = io.StringIO()
     site_name = drafts.SITE_NAME if DRAFT in tags else "html"
     try:
