@@ -1,7 +1,8 @@
 """Calls one function for a directive, in a process of its own: `python child.py FOLDER`.
 
 So a result cannot depend on the pages that were read before it, and a function that crashes does not take the build with it.
-The folder has the file `request`, and receives `answer`. Both are JSON.
+The folder has the file `request`, and receives `answer`. Both are JSON. The process may be the fork of a warm parent, which has
+run only this script.
 """
 
 from __future__ import annotations
@@ -11,6 +12,16 @@ import importlib
 import json
 import os
 import sys
+
+
+def fork_children(arguments: list[str]) -> None:
+    """Be a warm parent. Returns only in a fork, which is traced from then on."""
+    import runpy
+
+    generator = os.path.dirname(os.path.dirname(__file__))
+    tracer = runpy.run_path(os.path.join(generator, "caching", "file_tracer.py"))
+    runpy.run_path(os.path.join(generator, "kernels", "fork_server.py"))["serve"](*arguments)
+    tracer["watch"](os.environ[tracer["VARIABLE"]])
 
 
 def main(folder: str) -> None:
@@ -32,4 +43,6 @@ def main(folder: str) -> None:
 
 
 if __name__ == "__main__":
+    if sys.argv[1] == "--parent":
+        fork_children(sys.argv[2:])
     main(sys.argv[1])

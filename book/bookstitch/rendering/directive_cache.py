@@ -28,10 +28,13 @@ from bookstitch.caching.fingerprints import digest, fingerprints
 from bookstitch.caching.traces import Trace
 from bookstitch.config.settings import Settings
 from bookstitch.files import file_stamp, files, modified_ns, paths_to_copy
+from bookstitch.kernels.parents import Parent
 from bookstitch.stitching.build_state import Build, Page, Watched, Work, build_of, page_of
 
 CHILD = store.GENERATOR / "caching" / "child.py"
 QUOTED_CHARS = 1000
+WARM_MODULES = ["asyncio", "dataclasses", "hashlib", "html", "json", "logging", "random", "tempfile", "xml.etree.ElementTree"]
+"""The slow modules of the standard library that the directives' code imports, directly or through an author's."""
 
 
 class Failed(Exception):
@@ -97,15 +100,21 @@ def call_in_subprocess(function_name: str, arguments: list[object], trace_log: P
     work_folder = trace_log.parent
     (work_folder / "request").write_text(json.dumps({"path": sys.path, "function": function_name, "arguments": arguments}), "utf8")
     # With a fixed seed, a set has the same order in every build.
-    env_variables = {"PYTHONHASHSEED": "0", **os.environ, **store.tracing_variables(trace_log, [])}
-    command = [sys.executable, "-P", str(CHILD), str(work_folder)]
-    with (work_folder / "console").open("wb") as console:
-        process = subprocess.run(command, env=env_variables, stdin=subprocess.DEVNULL, stdout=console, stderr=console, check=False)
+    hash_seed = {"PYTHONHASHSEED": os.environ.get("PYTHONHASHSEED", "0")}
+    parent = Parent([sys.executable, "-P", str(CHILD)], WARM_MODULES, hash_seed)
+    variables = os.environ | hash_seed | store.tracing_variables(trace_log, [])
+    if fork := parent.fork([str(work_folder)], Path.cwd(), variables, work_folder / "console"):
+        with fork.connection:
+            status = fork.wait()
+    else:
+        with (work_folder / "console").open("wb") as console:
+            command = [*parent.command, str(work_folder)]
+            status = subprocess.call(command, env=variables, stdin=subprocess.DEVNULL, stdout=console, stderr=console)
     answer = store.read(work_folder / "answer")
     if "value" in answer:
         return answer["value"]
     console_tail = (work_folder / "console").read_text("utf8", "replace")[-QUOTED_CHARS:]
-    raise Failed(answer.get("error") or f"its process ended with status {process.returncode}\n{console_tail}".rstrip())
+    raise Failed(answer.get("error") or f"its process ended with status {status}\n{console_tail}".rstrip())
 
 
 def depend_on(env: Any, watched: Watched) -> str:
