@@ -16,6 +16,7 @@ import pytest
 from bookmaker import displayed, marker, ran
 from bookstitch.adoption.templates import markdown_options
 from bookstitch.browser import downloads, registry
+from bookstitch.files import file_stamp
 from bookstitch.problems import BookError
 from bookstitch.publishing import mathjax, pdf
 from bookstitch.sphinx_engine import commands
@@ -98,6 +99,18 @@ def test_mathjax_is_fetched_once_for_all_books_of_a_user(tmp_path: Path, mirror:
         assert has_mathjax(book)
         assert commands.list_files(book.root) == ["Published:", "  index.md: a page"]
     assert mirror.requested_paths == [ARCHIVE_PATH]
+
+
+def test_second_build_copies_mathjax_only_if_the_sites_copy_differs(tmp_path: Path, mirror: Mirror) -> None:
+    book = book_with_formula(tmp_path)
+    book.built()
+    script = book.root / "_build/html/_static" / mathjax.SCRIPT
+    first_stamp = file_stamp(script)
+    commands.build(book.root, strict=False)  # a strict build writes the whole site anew
+    assert file_stamp(script) == first_stamp
+    script.write_text("// damaged")
+    commands.build(book.root, strict=False)
+    assert script.read_text() == "// MathJax"
 
 
 def test_mathjax_comes_with_the_first_formula_and_leaves_with_the_last(tmp_path: Path, mirror: Mirror) -> None:
