@@ -84,8 +84,12 @@ def on_page(app: Sphinx, docname: str, _template: str, context: dict[str, Any], 
             return draw_with_theme(**options)
         list_key = repr(options)
         kept_list = unmarked_lists.get(list_key)
-        if kept_list and kept_list.move_to(page_address) and kept_list.html.count(page_link) == 1:
-            return mark_current_page(kept_list.html, page_link)
+        if kept_list and kept_list.move_to(page_address):
+            link_count = kept_list.html.count(page_link)
+            if link_count == 1:
+                return mark_current_page(kept_list.html, page_link)
+            if not link_count and docname not in app.env.found_docs:  # such as the search, which lies below no entry
+                return kept_list.html
         html = str(draw_with_theme(**options))
         has_marking_failed = kept_list is None and list_key in unmarked_lists
         if not has_marking_failed and html.count(CURRENT_LINK) == 1:

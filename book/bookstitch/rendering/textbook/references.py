@@ -1,10 +1,12 @@
-"""Makes links of `@fig-tides` and `[@lake2020]`, which `prose.citations` has read.
+"""Makes links of `@fig-tides` and `[@lake2020]`, which `prose.citations` has read, and of `{numref}`.
 
 A key of the bibliography is cited through sphinxcontrib-bibtex. Any other name is looked up among the labels once the book is read.
 """
 
 from __future__ import annotations
 
+from contextlib import suppress
+from functools import cache
 from typing import Any
 
 from docutils import nodes
@@ -12,6 +14,7 @@ from markdown_it.token import Token
 from markdown_it.tree import SyntaxTreeNode
 from myst_parser.mdit_to_docutils.base import token_line
 from sphinx import addnodes
+from sphinx.errors import NoUri
 from sphinx.transforms.post_transforms import SphinxPostTransform
 from sphinx.util import logging
 from sphinx.util.nodes import make_refnode
@@ -93,3 +96,32 @@ class ResolveLabels(SphinxPostTransform):
             message = "%s is neither a label of the book nor a key of its bibliography"
             logging.getLogger(__name__).warning(message, pending.astext(), location=pending, type="ref", subtype="ref")
         pending.replace_self(nodes.Text(pending.astext()))
+
+
+class CachingEnvironment:
+    """Sphinx's environment, for a caller that only reads pages. It loads each of them once."""
+
+    def __init__(self, env: Any) -> None:
+        self.env = env
+        self.get_doctree = cache(env.get_doctree)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.env, name)
+
+
+class ResolveNumbers(SphinxPostTransform):
+    """Resolves all of a page's `{numref}`s together. Sphinx would load the target's whole page anew for each of them."""
+
+    default_priority = 9  # just before Sphinx's own resolver, which gets the references that fail here
+
+    def run(self, **_: Any) -> None:
+        env: Any = CachingEnvironment(self.env)
+        resolve = self.env.get_domain("std").resolve_xref
+        for pending in list(self.document.findall(addnodes.pending_xref)):
+            if (pending.get("refdomain"), pending["reftype"]) != ("std", "numref"):
+                continue
+            docname = pending.get("refdoc") or self.env.docname
+            text: Any = pending[0].deepcopy()
+            with suppress(NoUri):  # in LaTeX, the target may be in another document
+                if link := resolve(env, docname, self.app.builder, "numref", pending["reftarget"], pending, text):
+                    pending.replace_self(link)
