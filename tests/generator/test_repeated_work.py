@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import sphinx
 from bookstitch.sphinx_engine import commands
 from sphinx.builders.html import StandaloneHTMLBuilder
 from sphinx.environment import BuildEnvironment
@@ -15,6 +16,8 @@ from sphinxbook import Project, new_project, words
 
 BOOK_THEME = "html_theme = 'sphinx_book_theme'"
 TABLE = "```{{table}} Flows\n:name: table-{}\n|a|\n|-|\n|1|\n```\n\n"
+ICON_SCRIPT = "scripts/fontawesome.js"
+MATHJAX = 'data-mathjax="loader"'
 
 
 def book_of(folder: Path, option_lines: str, *pages: str) -> Project:
@@ -81,3 +84,30 @@ def test_code_blocks_with_the_same_options_share_a_formatter(tmp_path: Path, mon
     formatters = note_calls(monkeypatch, PygmentsBridge, "get_formatter")
     assert book.built("page-0").count('class="hll"') == 10
     assert len(formatters) < 5
+
+
+def test_icon_script_is_loaded_only_while_one_of_the_authors_scripts_uses_it(tmp_path: Path) -> None:
+    book = book_of(tmp_path, f"{BOOK_THEME}\nhtml_static_path = ['static']\nhtml_js_files = ['my-fontawesome.js']", "# Lesson")
+    book.write("static/my-fontawesome.js", "")
+    assert ICON_SCRIPT not in book.built()
+    assert "my-fontawesome.js" in book.html()
+    book.write("static/my-fontawesome.js", "FontAwesome.library.add(logo);")
+    assert ICON_SCRIPT in rebuilt(book, "page-0")
+
+
+def test_another_theme_keeps_its_icon_script(tmp_path: Path) -> None:
+    assert ICON_SCRIPT in book_of(tmp_path, "html_theme = 'pydata_sphinx_theme'", "# Lesson").built()
+
+
+def test_first_page_loads_no_mathjax_for_the_formulas_of_other_pages(tmp_path: Path) -> None:
+    book = book_of(tmp_path, BOOK_THEME, "# Lesson\n\n{math}`x^2`")
+    assert MATHJAX not in book.built()
+    assert MATHJAX in book.html("page-0")
+
+
+@pytest.mark.skipif(sphinx.version_info >= (8,), reason="a later Sphinx leaves MathJax out by itself, whatever the menu has")
+def test_first_page_loads_mathjax_for_a_formula_in_its_menu(tmp_path: Path) -> None:
+    book = book_of(tmp_path, BOOK_THEME, "# Lesson", "# Squares\n\n{math}`x^2`")
+    book.built()
+    book.page("page-1", "# On {math}`x^2`")
+    assert MATHJAX in rebuilt(book, "index")
