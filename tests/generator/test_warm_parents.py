@@ -12,6 +12,8 @@ import psutil
 import pytest
 from bookmaker import code
 from bookstitch.kernels import early_start, parents
+from bookstitch.problems import BookError
+from bookstitch.rendering.directive_cache import CHILD
 from coursemaker import Course
 from lessons import PAUSE, Lessons
 
@@ -38,6 +40,7 @@ print(json.dumps({
     "depth": len(inspect.stack(0)),
     "signals": [repr(signal.getsignal(number)) for number in (signal.SIGTERM, signal.SIGCHLD)],
     "leads a session": os.getsid(0) == os.getpid(),
+    "thread's id": threading.main_thread().native_id == os.getpid(),
     "collects": gc.isenabled(),
     "pandas": [line for line in pd.describe_option(_print_desc=False).splitlines() if "currently" in line],
     "matplotlib": str(plt.rcParams),
@@ -115,6 +118,14 @@ print(found)
     assert rerun(course, IMPORTS, search) == "[]"
 
 
+def test_log_counts_its_time_from_the_kernels_start(course):
+    age = "import logging, time\nprint(time.time() - logging.makeLogRecord({}).relativeCreated / 1000)"
+    with parents.kept_alive():
+        rerun(course, age)
+        second_run_began = time.time()
+        assert float(rerun(course, age)) > second_run_began
+
+
 def test_spawned_pool_finds_the_module_beside_the_lesson(course):
     course.write("helpers.py", "def double(number):\n    return 2 * number\n")
     pool = "import multiprocessing, helpers\nwith multiprocessing.get_context('spawn').Pool(1) as pool:\n"
@@ -189,6 +200,26 @@ def test_parent_that_was_used_least_recently_makes_room(course, monkeypatch):
         assert parent_in("spring") == spring
 
 
+def test_owner_has_no_limit_for_the_parents_that_it_outlives(tmp_path):
+    variables = {"BOOKSTITCH_TRACE": str(tmp_path / "trace")}
+    with parents.kept_alive():
+        for number in range(140):  # more than a socket's backlog
+            parent = parents.Parent([sys.executable, "-S", "-P", str(CHILD)], [], {"NUMBER": str(number)})
+            fork = parent.fork([str(tmp_path)], tmp_path, variables, tmp_path / "console")
+            assert fork.wait() == 1  # there is no request
+
+
+def test_mended_copy_of_a_failed_run_passes(course):
+    course.chapter("lesson", code("print(flow)"))
+    with pytest.raises(BookError, match="NameError"):
+        course.execute()
+    failed_copy = json.loads((course.settings.cache / "failed/lesson.ipynb").read_bytes())
+    failed_copy["cells"][0].update(source="print(42)", outputs=[])
+    course.write("lesson.ipynb", json.dumps(failed_copy))
+    course.execute()
+    assert course.printed("lesson") == "42"
+
+
 @pytest.mark.parametrize("signal_number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
 def test_nothing_outlives_a_build_that_is_stopped(course, signal_number):
     course.chapter("lesson", code("import subprocess\nsleeper = subprocess.Popen(['sleep', '100'])"), code(PAUSE))
@@ -224,6 +255,15 @@ def test_directives_share_a_parent_and_no_module(tmp_path):
     mark, parent_id = first.split()
     assert (mark, second) == ("1", first)
     assert f"build {parent_id}\n" not in build_output
+
+
+def test_directive_finds_the_authors_module_with_a_name_of_the_standard_library(tmp_path):
+    course = Course(tmp_path)
+    course.configure("import os, sys\nsys.path.insert(0, os.path.abspath('lib'))")
+    course.write("lib/signal.py", "def picture():\n    return 42\n")
+    course.page("index", "# Figures\n```{drawn} signal.picture\n```")
+    course.build()
+    assert course.texts("index", ".drawn") == ["42"]
 
 
 def test_build_imports_no_arrays_of_its_own(tmp_path):

@@ -39,9 +39,7 @@ def test_site_is_the_same_with_and_without_a_parent(tmp_path, versions):
         python = tmp_path / "oldest/bin/python"
         subprocess.run([python, "-m", "pip", "install", "-q", *pins], check=True)
     course = Lessons(tmp_path / "course", options={"python": str(python)})
-    course.chapter(
-        "lesson", code("import pandas, matplotlib.pyplot\nprint('--parent' in open('/proc/self/cmdline').read())")
-    )
+    course.chapter("lesson", code("import pandas, matplotlib.pyplot\nprint('--parent' in open('/proc/self/cmdline').read())"))
     course.execute()
     assert course.printed("lesson") == "True"
     warm_site = site_of_rivers(tmp_path / "rivers", python)

@@ -11,6 +11,7 @@ import builtins
 import gc
 import importlib
 import json
+import logging
 import os
 import re
 import select
@@ -20,6 +21,7 @@ import site
 import socket
 import sys
 import threading
+import time
 from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
@@ -32,9 +34,9 @@ REQUEST_BYTES_MAX = 1 << 20
 GENERATOR = Path(__file__).parents[1]
 
 
-def serve(descriptor: str, owner_address: str, *module_names: str) -> None:
+def serve(descriptor: str, owner_pipe: str, *module_names: str) -> None:
     """Answer the requests to a listening socket. Returns only in a fork."""
-    server = Server(socket.socket(fileno=int(descriptor)), owner_address)
+    server = Server(socket.socket(fileno=int(descriptor)), Path(owner_pipe))
     server.can_fork = import_as_in_a_cell(module_names) and is_known_ground()
     server.serve()
 
@@ -43,6 +45,9 @@ def import_as_in_a_cell(module_names: tuple[str, ...]) -> bool:
     """Returns whether that was silent. A page shows what an import prints, so a kernel would have to import for itself."""
     gc.disable()  # imports make objects that stay alive
     vars(builtins)["get_ipython"] = lambda: SimpleNamespace(kernel=None)  # or pandas would choose its columns for a terminal
+    stdout: Any = sys.stdout
+    encoding = stdout.encoding
+    stdout.reconfigure(encoding="UTF-8", errors=stdout.errors)  # pandas notes it
     try:
         for name in module_names:
             exec(f"import {name}", {"__name__": "__main__"})  # Python shows a deprecation only to that module
@@ -51,7 +56,7 @@ def import_as_in_a_cell(module_names: tuple[str, ...]) -> bool:
     del vars(builtins)["get_ipython"]
     gc.freeze()  # a fork's collector would copy every page of memory that it searches
     gc.enable()
-    sys.stdout.flush()
+    stdout.reconfigure(encoding=encoding, errors=stdout.errors)  # this flushes
     sys.stderr.flush()
     return not os.fstat(1).st_size
 
@@ -80,11 +85,10 @@ def package_times() -> dict[str, int]:
 
 
 class Server:
-    def __init__(self, listener: socket.socket, owner_address: str) -> None:
+    def __init__(self, listener: socket.socket, owner_pipe: Path) -> None:
         self.listener = listener
-        self.folder = Path(owner_address).parent
-        self.owner = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)  # never accepted, so readable only at the owner's end
-        self.owner.connect(owner_address)
+        self.folder = owner_pipe.parent
+        self.owner = os.fdopen(os.open(owner_pipe, os.O_RDONLY | os.O_NONBLOCK), "rb", 0)  # it has no data, and ends with the owner
         self.first_package_times = package_times()
         self.can_fork = False
         self.is_retired = False  # it takes no more requests, and ends with its last fork
@@ -116,11 +120,11 @@ class Server:
     def next_connection(self) -> socket.socket:
         """Look after the forks until somebody connects, or end this process."""
         while self.connection_by_fork or not self.is_retired:
-            listeners = [] if self.is_retired else [self.listener]
-            readable, _, _ = select.select([*listeners, self.owner, self.signals, *self.connection_by_fork.values()], [], [])
-            if self.owner in readable:
+            if self.owner.read(1) == b"":
                 shutil.rmtree(self.folder, ignore_errors=True)  # the owner may have been killed
                 break
+            listeners = [] if self.is_retired else [self.listener]
+            readable, _, _ = select.select([*listeners, self.owner, self.signals, *self.connection_by_fork.values()], [], [])
             if self.signals in readable and signal.SIGTERM in self.signals.recv(1024):
                 break
             for fork_id, connection in list(self.connection_by_fork.items()):
@@ -164,7 +168,14 @@ def become_new_process(arguments: list[str], folder: str, variables: dict[str, s
     with Path(console).open("ab") as file:
         os.dup2(file.fileno(), 1)
         os.dup2(file.fileno(), 2)
+    forget_parent()
+
+
+def forget_parent() -> None:
+    """Renew what modules have noted about the process at their import."""
     importlib.invalidate_caches()
+    vars(threading.main_thread())["_native_id"] = threading.get_native_id()
+    vars(logging)["_startTime"] = time.time_ns() if sys.version_info >= (3, 13) else time.time()
     if "multiprocessing.process" in sys.modules:  # a pool's new processes look there for the notebook's modules
         vars(sys.modules["multiprocessing.process"])["ORIGINAL_DIR"] = str(Path.cwd())
     if "numpy.random" in sys.modules:  # or every notebook would draw the same numbers

@@ -25,7 +25,7 @@ from bookstitch.files import modified_ns
 
 PARENTS_MAX = 4  # each holds up to 150 MB; the one that was used least recently makes room
 ANSWER_TIMEOUT_S = 60  # a new parent answers only after its imports
-OWNER = "owner"  # the name of the owner's socket
+OWNER = "owner"  # the name of a pipe that the owner holds open, so that parents notice its end
 STARTED: list[subprocess.Popen[bytes]] = []  # by this process
 
 home: Path | None = None
@@ -142,10 +142,10 @@ def kept_alive() -> Iterator[None]:
     if sys.platform != "linux" or home:
         yield
         return
-    with tempfile.TemporaryDirectory(prefix="bookstitch-", ignore_cleanup_errors=True) as folder, new_socket() as owner:
-        with suppress(OSError):  # the folder's name may be too long for a socket
-            owner.bind(str(Path(folder, OWNER)))
-            owner.listen()
+    with tempfile.TemporaryDirectory(prefix="bookstitch-", ignore_cleanup_errors=True) as folder, ExitStack() as at_end:
+        with suppress(OSError):  # not every file system has pipes
+            os.mkfifo(Path(folder, OWNER))
+            at_end.callback(os.close, os.open(Path(folder, OWNER), os.O_RDWR))
             home = Path(folder)
         try:
             yield

@@ -49,9 +49,13 @@ def cached_call(directive: SphinxDirective, kind: str, function: str, *arguments
     """
     call_arguments = [*arguments, str(folder)] if folder else list(arguments)
     watched_folder = Watched(folder) if folder else None
-    import_folders = authors_import_folders(build_of(directive.env).settings)
+    settings = build_of(directive.env).settings
+    import_folders = authors_import_folders(settings)
     inputs = (function, arguments, import_folders)
-    return cached(directive, kind, inputs, partial(call_in_subprocess, function, call_arguments), watched_folder)
+    own_names = (path.stem for name in import_folders for path in (settings.root / name).glob("*"))
+    may_fork = sys.stdlib_module_names.isdisjoint(own_names)  # a parent's `queue` would hide the author's
+    run = partial(call_in_subprocess, function, call_arguments, may_fork=may_fork)
+    return cached(directive, kind, inputs, run, watched_folder)
 
 
 def authors_import_folders(settings: Settings) -> list[str]:
@@ -95,7 +99,7 @@ def cached(directive: SphinxDirective, kind: str, inputs: object, run: Callable[
     return value
 
 
-def call_in_subprocess(function_name: str, arguments: list[object], trace_log: Path) -> object:
+def call_in_subprocess(function_name: str, arguments: list[object], trace_log: Path, *, may_fork: bool) -> object:
     """Call a function in a new process. Raises `Failed`."""
     work_folder = trace_log.parent
     (work_folder / "request").write_text(json.dumps({"path": sys.path, "function": function_name, "arguments": arguments}), "utf8")
@@ -103,7 +107,7 @@ def call_in_subprocess(function_name: str, arguments: list[object], trace_log: P
     hash_seed = {"PYTHONHASHSEED": os.environ.get("PYTHONHASHSEED", "0")}
     parent = Parent([sys.executable, "-P", str(CHILD)], WARM_MODULES, hash_seed)
     variables = os.environ | hash_seed | store.tracing_variables(trace_log, [])
-    if fork := parent.fork([str(work_folder)], Path.cwd(), variables, work_folder / "console"):
+    if may_fork and (fork := parent.fork([str(work_folder)], Path.cwd(), variables, work_folder / "console")):
         with fork.connection:
             status = fork.wait()
     else:
