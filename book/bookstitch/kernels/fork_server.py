@@ -88,7 +88,7 @@ class Server:
     def __init__(self, listener: socket.socket, owner_pipe: Path) -> None:
         self.listener = listener
         self.folder = owner_pipe.parent
-        self.owner = os.fdopen(os.open(owner_pipe, os.O_RDONLY | os.O_NONBLOCK), "rb", 0)  # it has no data, and ends with the owner
+        self.owner: Any = os.fdopen(os.open(owner_pipe, os.O_RDONLY | os.O_NONBLOCK), "rb", 0)  # no data; it ends with the owner
         self.first_package_times = package_times()
         self.can_fork = False
         self.is_retired = False  # it takes no more requests, and ends with its last fork
