@@ -88,6 +88,7 @@ def test_the_manual_lists_every_extra():
 
 def test_the_manual_lists_every_environment_variable():
     of_other_programs = {"MPLBACKEND", "PATH", "PYTHONPATH", "SHELL", "SYSTEMROOT", "XDG_CONFIG_HOME"}
+    of_other_programs |= {"JPY_PARENT_PID", "MATPLOTLIBRC", "MPLCONFIGDIR", "PYTHONHASHSEED"}
     between_own_processes = {"BOOKSTITCH_BACKUP", "BOOKSTITCH_QUESTION_SIGN", "BOOKSTITCH_REPORT", "BOOKSTITCH_TRACE"}
     variables = variables_read_by(REPOSITORY / "book/bookstitch") - of_other_programs - between_own_processes
     assert variables - names_in_table("Environment variables") == set()
