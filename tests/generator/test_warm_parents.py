@@ -206,7 +206,7 @@ def test_owner_has_no_limit_for_the_parents_that_it_outlives(tmp_path):
         for number in range(140):  # more than a socket's backlog
             parent = parents.Parent([sys.executable, "-S", "-P", str(CHILD)], [], {"NUMBER": str(number)})
             fork = parent.fork([str(tmp_path)], tmp_path, variables, tmp_path / "console")
-            assert fork.wait() == 1  # there is no request
+            assert fork.wait() == 1  # the child fails, since its folder lacks the file `request`
 
 
 def test_mended_copy_of_a_failed_run_passes(course):

@@ -34,7 +34,7 @@ home: Path | None = None
 
 @dataclass(frozen=True)
 class Parent:
-    """What a parent is started with. Equal ones are one process, for as long as the environment's variables stay the same."""
+    """Describes how to start a parent. Equal descriptions share one process while the environment's variables stay the same."""
 
     command: list[str]  # a Python and a script, which hands the arguments after `--parent` to `fork_server.serve`
     module_names: list[str]
@@ -46,7 +46,7 @@ class Parent:
         return variables
 
     def fork(self, arguments: list[str], folder: Path, variables: dict[str, str], console: Path) -> Fork | None:
-        """Return a process that goes on with the script, as if it had been started with these, or None."""
+        """Return a process that runs the rest of the script with these arguments and variables, or None if the parent refuses."""
         own_variables = dict(variables.items() - self.variables().items())
         request = {"arguments": arguments, "folder": str(folder), "variables": own_variables, "console": str(console)}
         with suppress(OSError), ExitStack() as unless_forked:
